@@ -36,7 +36,7 @@ pub struct GroupLogLimits {
 
 /// When a group's failures, losses and delays are stored.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pacing {
+pub(crate) struct Pacing {
     /// When the group's next *turn* begins, at which it may store them. `None` while it stores them at once.
     next_turn: Option<Duration>,
     /// Whether the group has its turn, so that the next entry has all of them.
@@ -48,7 +48,7 @@ pub(super) struct Pacing {
 impl Group {
     /// Records have failed. If that is deferred, their member is told that it is stored: a crash then only makes them come earlier,
     /// with fewer failures.
-    pub(super) const fn store_failures(&mut self) {
+    pub(crate) const fn store_failures(&mut self) {
         if self.is_paced() {
             self.storage.pacing.has_deferred = true;
         } else {
@@ -57,7 +57,7 @@ impl Group {
     }
 
     /// The records in `range` wait for `delay`, because they were postponed or have failed.
-    pub(super) fn store_delay(&mut self, range: Range<Offset>, delay: Duration) {
+    pub(crate) fn store_delay(&mut self, range: Range<Offset>, delay: Duration) {
         if self.defers(delay) {
             self.store_failures();
         } else {
@@ -67,7 +67,7 @@ impl Group {
     }
 
     /// Whether a delay of this length waits for the group's turn to be stored.
-    pub(super) fn defers(&self, delay: Duration) -> bool {
+    pub(crate) fn defers(&self, delay: Duration) -> bool {
         self.is_paced() && delay <= MAX_PACED_DELAY
     }
 
@@ -76,20 +76,20 @@ impl Group {
     }
 
     /// Whether the next entry has all failures.
-    pub(super) fn writes_failures(&self) -> bool {
+    pub(crate) fn writes_failures(&self) -> bool {
         let failed = self.runs.changes.failed.iter();
         let mut runs = failed.flat_map(|range| self.runs.within(range));
         !self.is_paced() || runs.nth(FEW_RUNS).is_none()
     }
 
     /// Called after an entry was written. The failures that are still listed as changes were not in it, and wait for the next turn.
-    pub(super) fn end_turn(&mut self) {
+    pub(crate) fn end_turn(&mut self) {
         self.storage.pacing.has_turn = false;
         self.storage.pacing.has_deferred = !self.runs.changes.failed.is_empty();
     }
 
     /// Makes the deferred failures due. Returns false if there are none.
-    pub(super) fn begin_turn(&mut self) -> bool {
+    pub(crate) fn begin_turn(&mut self) -> bool {
         let had_deferred = core::mem::take(&mut self.storage.pacing.has_deferred);
         self.storage.pacing.has_turn |= had_deferred;
         self.storage.is_due |= had_deferred;

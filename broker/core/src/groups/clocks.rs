@@ -6,25 +6,25 @@ use felix_wire::Nanos;
 
 /// Both clocks, read at the same moment. The wall time counts from 1970.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Clocks {
-    pub(super) monotonic: Duration,
-    pub(super) wall: Duration,
+pub(crate) struct Clocks {
+    pub(crate) monotonic: Duration,
+    pub(crate) wall: Duration,
 }
 
 impl Clocks {
-    pub(super) const fn wall_at(self, monotonic: Duration) -> Duration {
+    pub(crate) const fn wall_at(self, monotonic: Duration) -> Duration {
         self.wall.saturating_add(monotonic).saturating_sub(self.monotonic)
     }
 
-    pub(super) const fn monotonic_at(self, wall: Duration) -> Duration {
+    pub(crate) const fn monotonic_at(self, wall: Duration) -> Duration {
         self.monotonic.saturating_add(wall).saturating_sub(self.wall)
     }
 }
 
-pub(super) const fn since_1970(time: Nanos) -> Duration {
+pub(crate) const fn since_1970(time: Nanos) -> Duration {
     Duration::from_nanos(time.0)
 }
 
-pub(super) fn to_nanos(since_1970: Duration) -> Nanos {
+pub(crate) fn to_nanos(since_1970: Duration) -> Nanos {
     Nanos(u64::try_from(since_1970.as_nanos()).unwrap_or(u64::MAX))
 }

@@ -22,7 +22,7 @@ impl Context<'_> {
     }
 
     /// Whether the gap at `offset` stands only for expired deletions without a `deliver_at`. A scheduled range has lost nothing then.
-    pub(super) fn spares_scheduled_records(&self, gap: &Gap, offset: Offset) -> bool {
+    pub(crate) fn spares_scheduled_records(&self, gap: &Gap, offset: Offset) -> bool {
         gap.reason == GapReason::NotKept
             && self.snapshot.is_some_and(|snapshot| {
                 (snapshot.scheduled_expired_below()..snapshot.expired_below()).contains(&offset)
@@ -30,7 +30,7 @@ impl Context<'_> {
     }
 
     /// The first horizon of a group that begins at `start`. A group takes the full history if it can, like a subscription at an offset.
-    pub(super) fn first_horizon(&self, start: Offset, log_start: Offset) -> Offset {
+    pub(crate) fn first_horizon(&self, start: Offset, log_start: Offset) -> Offset {
         let mut cursor = SnapshotCursor::resume(Offset::ZERO);
         if let Some(snapshot) = self.snapshot {
             cursor.plan(snapshot, start, log_start);
@@ -46,7 +46,7 @@ impl Group {
     }
 
     /// The end of the offsets from `offset` on that have no record and need no gap, if memory has them.
-    pub(super) fn end_of_empty_offsets(&self, offset: Offset, context: &Context<'_>) -> Option<Offset> {
+    pub(crate) fn end_of_empty_offsets(&self, offset: Offset, context: &Context<'_>) -> Option<Offset> {
         let end = self.records.end_of_control_batch(offset, context)?;
         let expired = self.may_have_expired(context);
         if expired.is_empty() || offset >= expired.end {
@@ -56,7 +56,7 @@ impl Group {
     }
 
     /// The batch or gap that covers `offset`, which dispatch has not skipped. `None` if it has to be read from the log.
-    pub(super) fn fetch(&mut self, offset: Offset, context: &mut Context<'_>) -> Option<Delivery> {
+    pub(crate) fn fetch(&mut self, offset: Offset, context: &mut Context<'_>) -> Option<Delivery> {
         // Only a member's task can apply the cutoff, because that may need the log.
         if (self.next.max(context.deleted_below)..self.cutoff).contains(&offset) {
             self.records.find(offset)?;
@@ -78,7 +78,7 @@ impl Group {
     }
 
     /// Has to be called before the group takes a read. What it has read ahead earlier would hide the gap of a newer snapshot.
-    pub(super) fn drop_read_ahead(&mut self, context: &Context<'_>) {
+    pub(crate) fn drop_read_ahead(&mut self, context: &Context<'_>) {
         if self.next < context.expired_below() {
             self.records.prune(self.next..context.expired_below(), |_| true);
         }

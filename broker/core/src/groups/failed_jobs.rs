@@ -7,8 +7,8 @@ use felix_wire::{Offset, SubscriptionName};
 use super::{
     Groups, StuckKeyReport,
     group::Group,
-    member::Member,
-    runs::{ALL_OFFSETS, Run, State},
+    ledger::runs::{ALL_OFFSETS, Run, State},
+    members::member::Member,
 };
 
 /// Consecutive unfinished jobs of an ordered group that have failed equally often.

@@ -1,5 +1,10 @@
 //! The state of one group in one shard, and its timers. The files beside this one add its operations.
 
+pub(crate) mod dispatch;
+pub(crate) mod membership;
+pub(crate) mod redrive;
+pub(crate) mod session;
+
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{ops::Range, time::Duration};
 use felix_wire::{GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start, SubscriptionName};
@@ -7,18 +12,18 @@ use felix_wire::{GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start, Subscrip
 use super::{
     GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED, MemoryPressure,
     clocks::{Clocks, to_nanos},
-    deliver_at::Search,
-    handover::Handover,
-    member::Member,
+    kind::order::AncestorWait,
+    kind::order::handover::Handover,
+    kind::requests::Requests,
+    kind::shared::Search,
+    ledger::runs::{ALL_OFFSETS, Run, Runs, State},
+    ledger::schedule::Schedule,
+    members::member::Member,
+    members::unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap},
     missed::MissedCounts,
-    order::AncestorWait,
     postponed::AtLimit,
     records::Records,
-    requests::Requests,
-    runs::{ALL_OFFSETS, Run, Runs, State},
-    schedule::Schedule,
     stored::Storage,
-    unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap},
     users::Users,
 };
 use crate::{
@@ -26,9 +31,9 @@ use crate::{
 };
 
 /// Bytes of memory for a run or a batch of requests: its entries in trees whose nodes may be half empty.
-pub(super) const RANGE_BYTES: u64 = 192;
+pub(crate) const RANGE_BYTES: u64 = 192;
 /// The timers of a group run at most once in this time, because each time they visit all its members and requests.
-pub(super) const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
+pub(crate) const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 /// After a restart or failover, members get this long to find the leader before their session timeouts count.
 const RECONNECT_GRACE: Duration = Duration::from_secs(30);
 
@@ -47,85 +52,85 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) const fn tail(&self) -> Offset {
+    pub(crate) const fn tail(&self) -> Offset {
         self.history.tail().offset
     }
 
     /// New records are dispatched only below this offset.
-    pub(super) fn stable_offset(&self) -> Offset {
+    pub(crate) fn stable_offset(&self) -> Offset {
         self.transactions.stable_offset(self.tail())
     }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
-    pub(super) config: GroupConfig,
-    pub(super) users: Users,
+    pub(crate) config: GroupConfig,
+    pub(crate) users: Users,
     /// The first offset that was never dispatched. It may lie after control batches that are not synced yet.
-    pub(super) next: Offset,
+    pub(crate) next: Offset,
     /// The offsets below `next` that are not acknowledged, apart from those in the schedule.
-    pub(super) runs: Runs,
-    pub(super) schedule: Schedule,
-    pub(super) search: Search,
+    pub(crate) runs: Runs,
+    pub(crate) schedule: Schedule,
+    pub(crate) search: Search,
     /// Set while members may not postpone.
-    pub(super) at_limit: Option<AtLimit>,
-    pub(super) members: BTreeMap<MemberId, Member>,
-    pub(super) records: Records,
-    pub(super) requests: Requests,
-    pub(super) storage: Storage,
+    pub(crate) at_limit: Option<AtLimit>,
+    pub(crate) members: BTreeMap<MemberId, Member>,
+    pub(crate) records: Records,
+    pub(crate) requests: Requests,
+    pub(crate) storage: Storage,
     /// The group gets the records from this time on, if its start was a time or the next record. A shard that hears of the group
     /// late begins there.
-    pub(super) begins_at: Option<Nanos>,
+    pub(crate) begins_at: Option<Nanos>,
     /// The horizon of the snapshot with which the group has begun at offset 0; otherwise 0.
-    pub(super) first_horizon: Offset,
+    pub(crate) first_horizon: Offset,
     /// The [cutoff](crate::ReaderStart::cutoff) with which the group has begun.
-    pub(super) cutoff: Offset,
+    pub(crate) cutoff: Offset,
     /// Ordered groups: the member to which this leader has last dispatched.
-    pub(super) last_holder: Option<MemberId>,
+    pub(crate) last_holder: Option<MemberId>,
     /// Whether that member had key order then. It stays set when the member has gone.
-    pub(super) last_holder_had_key_order: bool,
+    pub(crate) last_holder_had_key_order: bool,
     /// If that member has key order, it has got the unacknowledged records below this offset. Otherwise 0.
-    pub(super) sent_to: Offset,
-    pub(super) handover: Handover,
+    pub(crate) sent_to: Offset,
+    pub(crate) handover: Handover,
     /// What [`Context::deleted_below`] was at the last tick.
-    pub(super) deleted_below: Offset,
-    pub(super) ancestor_wait: AncestorWait,
+    pub(crate) deleted_below: Offset,
+    pub(crate) ancestor_wait: AncestorWait,
     /// See [`Groups::first_shards`](super::Groups::first_shards).
-    pub(super) first_shards: Option<u32>,
+    pub(crate) first_shards: Option<u32>,
     /// The value of `next` before acks were undone. Members may still have jobs below it.
-    pub(super) former_next: Offset,
+    pub(crate) former_next: Offset,
     /// Where the group has begun in this incarnation of the shard. `None` once the loss of a former one was reported.
-    pub(super) began_at: Option<Offset>,
+    pub(crate) began_at: Option<Offset>,
     /// Set until a member has confirmed that loss.
-    pub(super) former_gap: Option<FormerIncarnationGap>,
+    pub(crate) former_gap: Option<FormerIncarnationGap>,
     /// The gaps of QUIC streams that have ended without confirming them. The next member that polls is told.
-    pub(super) orphaned_gap: UnconfirmedGap,
+    pub(crate) orphaned_gap: UnconfirmedGap,
     /// The turn of the member that has last got records; see [`Member::turn`].
-    pub(super) turn: u64,
+    pub(crate) turn: u64,
     /// Whether there was a backlog, and whether there were isolated records, when the members' statuses were last checked.
-    pub(super) announced: (bool, bool),
+    pub(crate) announced: (bool, bool),
     /// Ordered groups on shard 0: the number of shards of the stream. Otherwise 0.
-    pub(super) shards_to_assign: u32,
-    pub(super) assignment_generation: u64,
+    pub(crate) shards_to_assign: u32,
+    pub(crate) assignment_generation: u64,
     /// What the last poll has said about the broker's memory. Under pressure the group has lower limits.
-    pub(super) control_pressure: MemoryPressure,
-    pub(super) postponed_pressure: MemoryPressure,
-    pub(super) redeliveries: u64,
-    pub(super) missed: MissedCounts,
+    pub(crate) control_pressure: MemoryPressure,
+    pub(crate) postponed_pressure: MemoryPressure,
+    pub(crate) redeliveries: u64,
+    pub(crate) missed: MissedCounts,
     /// The time of the latest operation. `None` for a group that was read from the log and not used since: its delays end at
     /// wall times.
     now: Option<Duration>,
     /// The wall time of the latest operation.
-    pub(super) wall: Duration,
+    pub(crate) wall: Duration,
     /// No session, delay or request ends before this time.
-    pub(super) timer: Duration,
-    pub(super) created_at: Duration,
+    pub(crate) timer: Duration,
+    pub(crate) created_at: Duration,
     /// When the last member has gone.
-    pub(super) idle_since: Duration,
+    pub(crate) idle_since: Duration,
 }
 
 impl Group {
-    pub(super) fn create(config: GroupConfig, start: Offset, now: Duration, clocks: Clocks) -> Self {
+    pub(crate) fn create(config: GroupConfig, start: Offset, now: Duration, clocks: Clocks) -> Self {
         let mut group = Self {
             now: Some(now),
             created_at: now,
@@ -138,7 +143,7 @@ impl Group {
         group
     }
 
-    pub(super) fn recovered(config: GroupConfig, next: Offset) -> Self {
+    pub(crate) fn recovered(config: GroupConfig, next: Offset) -> Self {
         Self {
             config,
             users: Users::default(),
@@ -181,30 +186,30 @@ impl Group {
         }
     }
 
-    pub(super) fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.now.unwrap_or_default()
     }
 
     /// Whether the group was read from the log and not used since.
-    pub(super) const fn is_recovered(&self) -> bool {
+    pub(crate) const fn is_recovered(&self) -> bool {
         self.now.is_none()
     }
 
     /// Whether the broker is short of memory for control state.
-    pub(super) fn is_throttled(&self) -> bool {
+    pub(crate) fn is_throttled(&self) -> bool {
         self.control_pressure != MemoryPressure::Low
     }
 
-    pub(super) const fn has_log(&self) -> bool {
+    pub(crate) const fn has_log(&self) -> bool {
         self.config.window.is_none()
     }
 
-    pub(super) fn is_ordered(&self) -> bool {
+    pub(crate) fn is_ordered(&self) -> bool {
         self.config.kind == GroupKind::Ordered
     }
 
     /// Fails unless the group may postpone records.
-    pub(super) fn check_shared(&self) -> Result<(), GroupRefusal> {
+    pub(crate) fn check_shared(&self) -> Result<(), GroupRefusal> {
         let kind = self.config.kind;
         if kind != GroupKind::Shared {
             return Err(GroupRefusal::NotShared(kind));
@@ -213,14 +218,14 @@ impl Group {
     }
 
     /// The offset below which all records are acknowledged.
-    pub(super) fn position(&self) -> Offset {
+    pub(crate) fn position(&self) -> Offset {
         let first = self.runs.first_from(Offset::ZERO);
         let first = first.map_or(self.next, |(range, _)| range.start);
         first.min(self.schedule.first_offset().unwrap_or(first))
     }
 
     /// Runs the timers up to `now`. The caller dispatches afterwards.
-    pub(super) fn advance(&mut self, now: Duration, clocks: Clocks, context: &mut Context<'_>) {
+    pub(crate) fn advance(&mut self, now: Duration, clocks: Clocks, context: &mut Context<'_>) {
         if self.is_recovered() {
             self.start_timers(now, clocks);
         }
@@ -258,7 +263,7 @@ impl Group {
     }
 
     /// Acknowledges the offsets of `range`, and frees what was kept for them.
-    pub(super) fn acknowledge(&mut self, range: Range<Offset>) {
+    pub(crate) fn acknowledge(&mut self, range: Range<Offset>) {
         assert!(
             range.start <= self.next,
             "a group skips no offset when it acknowledges"
@@ -269,7 +274,7 @@ impl Group {
     }
 
     /// Drops the batches that overlap `range` and have only acknowledged records, or scheduled ones that the log has.
-    pub(super) fn drop_acknowledged_batches(&mut self, range: Range<Offset>) {
+    pub(crate) fn drop_acknowledged_batches(&mut self, range: Range<Offset>) {
         let has_log = self.has_log();
         let is_done = |part: Range<Offset>| {
             part.end <= self.next
@@ -281,7 +286,7 @@ impl Group {
     }
 
     /// Makes `offset` the group's position, and forgets all attempts. `start` has led to that offset at the time `wall`.
-    pub(super) fn reset(
+    pub(crate) fn reset(
         &mut self,
         start: Start,
         offset: Offset,
@@ -313,7 +318,7 @@ impl Group {
     }
 
     /// Wakes the members of a group that is deleted or reset, and detaches its cursor.
-    pub(super) fn close(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn close(&mut self, context: &mut Context<'_>) {
         for member in self.members.values_mut() {
             member.wake(context);
         }
@@ -322,7 +327,7 @@ impl Group {
 
     /// Bytes of memory, without those of kept batches. Each unacknowledged record counts as a run, because a settlement may make it
     /// one and cannot be refused.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let runs = self
             .runs
             .active_runs()
@@ -334,7 +339,7 @@ impl Group {
     }
 
     /// Drops kept batches until `bytes` are freed, and returns how many were.
-    pub(super) fn release_memory(&mut self, bytes: u64) -> u64 {
+    pub(crate) fn release_memory(&mut self, bytes: u64) -> u64 {
         if bytes == 0 {
             return 0;
         }
@@ -365,7 +370,7 @@ impl Group {
         })
     }
 
-    pub(super) fn report(&self, name: &SubscriptionName, tail: Offset) -> GroupReport {
+    pub(crate) fn report(&self, name: &SubscriptionName, tail: Offset) -> GroupReport {
         let present = self.members.iter().filter(|(_, member)| member.is_present());
         let runs = self.runs.within(ALL_OFFSETS).map(|(_, run)| run);
         let open = runs.filter(|run| !matches!(run.state, State::Postponed(_)));

@@ -27,7 +27,7 @@ pub struct Missed {
 
 /// What one group has missed since the caller has last taken it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MissedCounts {
+pub(crate) struct MissedCounts {
     /// The part of the group's dropped records that was taken.
     dropped_taken: u64,
     not_kept: u64,
@@ -36,7 +36,7 @@ pub(super) struct MissedCounts {
 
 impl MissedCounts {
     /// A member gets this gap. Dropped records are left out, because they count from the moment of their drop.
-    pub(super) fn add(&mut self, gap: Gap) {
+    pub(crate) fn add(&mut self, gap: Gap) {
         let (Lost::Exactly(records) | Lost::AtMost(records)) = gap.lost else {
             return;
         };
@@ -50,7 +50,7 @@ impl MissedCounts {
 }
 
 impl Group {
-    pub(super) fn take_missed(
+    pub(crate) fn take_missed(
         &mut self,
         name: &SubscriptionName,
         context: &Context<'_>,

@@ -9,23 +9,23 @@ use crate::transactions::AwaitedTransaction;
 
 /// Records of one batch that were dispatched to a member, and are not cut out of it yet.
 #[derive(Clone, Debug)]
-pub(super) struct Dispatched {
-    pub(super) range: Range<Offset>,
-    pub(super) attempt: u32,
+pub(crate) struct Dispatched {
+    pub(crate) range: Range<Offset>,
+    pub(crate) attempt: u32,
     /// Whether a member was lost with them since their last nack.
-    pub(super) was_lost: bool,
+    pub(crate) was_lost: bool,
     /// For requests, when their requester stops waiting.
-    pub(super) expires_at: Option<Duration>,
-    pub(super) batch: Batch,
+    pub(crate) expires_at: Option<Duration>,
+    pub(crate) batch: Batch,
 }
 
 impl Dispatched {
     /// The average plain bytes of a record. Credit is charged with this until the records are cut.
-    pub(super) fn record_bytes(batch: &Batch) -> u64 {
+    pub(crate) fn record_bytes(batch: &Batch) -> u64 {
         (batch.plain_len() as u64).div_ceil(batch.record_count().max(1).into())
     }
 
-    pub(super) const fn records(&self) -> u64 {
+    pub(crate) const fn records(&self) -> u64 {
         self.range.start.distance_to(self.range.end)
     }
 }
@@ -71,15 +71,15 @@ pub struct MemberOutput {
     pub is_at_postponed_limit: bool,
     /// The transaction that keeps the group from getting new records.
     pub awaited: Option<AwaitedTransaction>,
-    pub(super) backlog: u32,
-    pub(super) now: Duration,
-    pub(super) assignment: Option<Assignment>,
-    pub(super) notices: Vec<Frame>,
-    pub(super) gaps: [Option<Gap>; 2],
-    pub(super) jobs: Vec<Dispatched>,
+    pub(crate) backlog: u32,
+    pub(crate) now: Duration,
+    pub(crate) assignment: Option<Assignment>,
+    pub(crate) notices: Vec<Frame>,
+    pub(crate) gaps: [Option<Gap>; 2],
+    pub(crate) jobs: Vec<Dispatched>,
     /// The response to a `fetch isolated`.
-    pub(super) fetched: Option<Vec<Dispatched>>,
-    pub(super) status: Option<GroupStatus>,
+    pub(crate) fetched: Option<Vec<Dispatched>>,
+    pub(crate) status: Option<GroupStatus>,
 }
 
 impl MemberOutput {

@@ -10,7 +10,7 @@ use core::time::Duration;
 use felix_wire::{MemberId, Offset};
 
 use super::group::{Group, RANGE_BYTES};
-use super::runs::{Run, State};
+use super::ledger::runs::{Run, State};
 use super::{CRITICAL_LIMIT, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 
 /// The batch of a postponed record is kept only this long before its time, if the log has it. Otherwise it would displace the rings.
@@ -21,7 +21,7 @@ const MAX_ACCEPTED: u64 = MAX_POSTPONED + 2 * MAX_UNACKNOWLEDGED;
 /// The state of a group that has reached its limit. A member does not wait for the shard when it postpones, so the shard still
 /// accepts that for the records which were in progress then.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AtLimit {
+pub(crate) struct AtLimit {
     /// Only members that ignore the limit postpone more records than this. The group then takes no new ones.
     expected: u64,
     /// The records that resuming members have postponed since.
@@ -30,14 +30,14 @@ pub(super) struct AtLimit {
 
 impl Run {
     /// Whether the records may be dispatched soon after the wall time `wall`.
-    pub(super) fn is_needed_soon(self, wall: Duration) -> bool {
+    pub(crate) fn is_needed_soon(self, wall: Duration) -> bool {
         !matches!(self.state, State::Postponed(until) if until > wall + KEPT_FOR)
     }
 }
 
 impl Group {
     /// Postpones the records in `range` that the member holds. With `claims`, it also postpones those that wait for a member.
-    pub(super) fn postpone(&mut self, member: MemberId, range: Range<Offset>, delay: Duration, claims: bool) {
+    pub(crate) fn postpone(&mut self, member: MemberId, range: Range<Offset>, delay: Duration, claims: bool) {
         let state = if delay.is_zero() {
             State::Due
         } else {
@@ -66,18 +66,18 @@ impl Group {
     }
 
     /// How many records the group may have postponed.
-    pub(super) const fn postponed_limit(&self) -> u64 {
+    pub(crate) const fn postponed_limit(&self) -> u64 {
         limit(self.postponed_pressure)
     }
 
     /// Whether the group has as many postponed and redriven records as it may.
-    pub(super) const fn has_too_many_postponed(&self, pressure: MemoryPressure) -> bool {
+    pub(crate) const fn has_too_many_postponed(&self, pressure: MemoryPressure) -> bool {
         self.runs.postponed_records() >= limit(pressure)
     }
 
     /// Decides whether members may postpone. Under critical pressure none may, because a member could then postpone all jobs that it
     /// holds.
-    pub(super) fn check_postponed_limit(&mut self) {
+    pub(crate) fn check_postponed_limit(&mut self) {
         let later = self.runs.later_records();
         if later < self.postponed_limit() && self.postponed_pressure < MemoryPressure::Critical {
             self.at_limit = None;
@@ -90,7 +90,7 @@ impl Group {
     }
 
     /// Whether members have gone on postponing at the limit.
-    pub(super) fn exceeds_postponed_limit(&self) -> bool {
+    pub(crate) fn exceeds_postponed_limit(&self) -> bool {
         let least = self.postponed_limit().min(THROTTLED_LIMIT as u64);
         let most = |at_limit: AtLimit| at_limit.expected.clamp(least, MAX_ACCEPTED);
         self.at_limit
@@ -98,18 +98,18 @@ impl Group {
     }
 
     /// Whether a member that resumes may postpone so many records that it does not hold. The former leader has accepted them.
-    pub(super) fn may_postpone_claims(&self, records: u64) -> bool {
+    pub(crate) fn may_postpone_claims(&self, records: u64) -> bool {
         let fits = |at_limit: AtLimit| at_limit.claimed + records <= MAX_UNACKNOWLEDGED;
         self.at_limit.is_none_or(fits) && self.runs.postponed_records() + records <= MAX_ACCEPTED
     }
 
     /// Bytes of memory for the postponed and scheduled records. Each postponed one counts as a run, as in [`Self::bytes`].
-    pub(super) fn postponed_bytes(&self) -> u64 {
+    pub(crate) fn postponed_bytes(&self) -> u64 {
         self.runs.postponed_records() * RANGE_BYTES + self.schedule.bytes()
     }
 
     /// Drops the batches that have only records for much later. They are read from the log again.
-    pub(super) fn drop_postponed_batches(&mut self) {
+    pub(crate) fn drop_postponed_batches(&mut self) {
         if self.has_log() && self.runs.postponed_records() > 0 {
             let is_needed = |(_, run): (_, Run)| run.is_needed_soon(self.wall);
             self.records.release(u64::MAX, |range| {

@@ -3,18 +3,21 @@
 //! A group of a memory stream reads new batches through an ordinary cursor, so the slow-subscriber policies apply to what it has not
 //! dispatched yet. A group of a stream with a log reads the ring, and otherwise has a member's task read the log.
 
+pub(crate) mod failed_records;
+pub(crate) mod stall;
+
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{ops::Range, slice, time::Duration};
 
 use felix_wire::Offset;
 
 use super::{
-    failed_records::{FailedRecords, PartlyFailedBatch},
     group::Context,
-    member::ConsumerId,
-    runs::Runs,
-    schedule::Schedule,
-    stall::{Stall, StallLimit},
+    ledger::runs::Runs,
+    ledger::schedule::Schedule,
+    members::member::ConsumerId,
+    records::failed_records::{FailedRecords, PartlyFailedBatch},
+    records::stall::{Stall, StallLimit},
 };
 use crate::{
     attach::not_kept,
@@ -40,14 +43,14 @@ struct Kept {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Records {
+pub(crate) struct Records {
     /// Batches and gaps by the first offset for which they are kept. They do not overlap.
     kept: BTreeMap<Offset, Kept>,
     bytes: u64,
     /// On a memory stream while the group has members: its cursor, and the first offset that this has not returned.
     cursor: Option<(CursorId, Offset)>,
     /// The offset at which dispatch waits for a read of the log.
-    pub(super) wanted: Option<Offset>,
+    pub(crate) wanted: Option<Offset>,
     /// The member's task that is reading it.
     reader: Option<ConsumerId>,
     stall: Stall,
@@ -56,20 +59,20 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) const fn bytes(&self) -> u64 {
+    pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub(super) const fn is_attached(&self) -> bool {
+    pub(crate) const fn is_attached(&self) -> bool {
         self.cursor.is_some()
     }
 
-    pub(super) const fn attach(&mut self, cursor: CursorId, at: Offset) {
+    pub(crate) const fn attach(&mut self, cursor: CursorId, at: Offset) {
         self.cursor = Some((cursor, at));
     }
 
     /// All records that its cursors have dropped.
-    pub(super) fn dropped(&self, context: &Context<'_>) -> u64 {
+    pub(crate) fn dropped(&self, context: &Context<'_>) -> u64 {
         let pending = self
             .cursor
             .and_then(|(cursor, _)| context.cursors.pending_gap(cursor, context.history));
@@ -77,7 +80,7 @@ impl Records {
     }
 
     /// Drops the cursor and all that is kept.
-    pub(super) fn detach(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn detach(&mut self, context: &mut Context<'_>) {
         let dropped = self.dropped(context);
         if let Some((cursor, _)) = core::mem::take(self).cursor {
             context.has_unblocked |= context.cursors.detach(cursor, context.history);
@@ -86,7 +89,7 @@ impl Records {
     }
 
     /// Whether a group with the policy `block` has held memory for too long. `limit` is `None` unless publishers wait for memory.
-    pub(super) fn has_stalled(
+    pub(crate) fn has_stalled(
         &mut self,
         limit: Option<StallLimit>,
         now: Duration,
@@ -100,7 +103,7 @@ impl Records {
     }
 
     /// The batch or gap that covers `offset`, which lies below the tail. `None` if it has to be read from the log.
-    pub(super) fn fetch(
+    pub(crate) fn fetch(
         &mut self,
         offset: Offset,
         has_log: bool,
@@ -130,7 +133,7 @@ impl Records {
     }
 
     /// Moves the cursor past records that will not be dispatched.
-    pub(super) fn skip_to(&mut self, end: Offset, context: &mut Context<'_>) {
+    pub(crate) fn skip_to(&mut self, end: Offset, context: &mut Context<'_>) {
         while let Some((_, read_to)) = self.cursor
             && read_to < end
             && self.read_cursor(end, context)
@@ -159,19 +162,19 @@ impl Records {
     }
 
     /// The end of the control batch at `offset`, if there is one and memory has it.
-    pub(super) fn end_of_control_batch(&self, offset: Offset, context: &Context<'_>) -> Option<Offset> {
+    pub(crate) fn end_of_control_batch(&self, offset: Offset, context: &Context<'_>) -> Option<Offset> {
         match self.find(offset).cloned().or_else(|| in_ring(offset, context))? {
             Delivery::Batch { to, batch, .. } => batch.is_control().then_some(to),
             Delivery::Gap(_) => None,
         }
     }
 
-    pub(super) const fn is_being_read(&self) -> bool {
+    pub(crate) const fn is_being_read(&self) -> bool {
         self.reader.is_some()
     }
 
     /// The offset that this task has to read, if a read is wanted and no other task makes it.
-    pub(super) fn begin_read(&mut self, reader: ConsumerId) -> Option<Offset> {
+    pub(crate) fn begin_read(&mut self, reader: ConsumerId) -> Option<Offset> {
         if self.is_being_read() {
             return None;
         }
@@ -180,12 +183,12 @@ impl Records {
         Some(from)
     }
 
-    pub(super) fn end_read(&mut self, reader: ConsumerId) {
+    pub(crate) fn end_read(&mut self, reader: ConsumerId) {
         self.reader.take_if(|own| *own == reader);
     }
 
     /// Those deliveries of the log whose offsets are needed.
-    pub(super) fn select(
+    pub(crate) fn select(
         &self,
         mut deliveries: Vec<Delivery>,
         is_needed: impl Fn(Range<Offset>) -> bool,
@@ -199,7 +202,7 @@ impl Records {
     }
 
     /// Whether batches are kept for all of these offsets.
-    pub(super) fn covers(&self, mut range: Range<Offset>) -> bool {
+    pub(crate) fn covers(&self, mut range: Range<Offset>) -> bool {
         while !range.is_empty() {
             let Some(Delivery::Batch { to, .. }) = self.find(range.start) else {
                 return false;
@@ -210,7 +213,7 @@ impl Records {
     }
 
     /// Drops what overlaps `range` and is done.
-    pub(super) fn prune(&mut self, range: Range<Offset>, is_done: impl Fn(Range<Offset>) -> bool) {
+    pub(crate) fn prune(&mut self, range: Range<Offset>, is_done: impl Fn(Range<Offset>) -> bool) {
         let mut below = range.end;
         while let Some((&from, &Kept { to, .. })) = self.kept.range(..below).next_back()
             && to > range.start
@@ -223,7 +226,7 @@ impl Records {
     }
 
     /// Makes sure that no kept batch stands for `offset`.
-    pub(super) fn forget(&mut self, offset: Offset) {
+    pub(crate) fn forget(&mut self, offset: Offset) {
         if let Some(Delivery::Batch { from, to, batch }) = self.find(offset).cloned() {
             self.remove(from);
             for (from, to) in [(from, offset), (offset.plus(1), to)] {
@@ -234,7 +237,7 @@ impl Records {
     }
 
     /// Copies failed records out of their plain batches.
-    pub(super) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset, sent_to: Offset) {
+    pub(crate) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset, sent_to: Offset) {
         for whole in self.take_partly_failed(false, runs, schedule, next, sent_to) {
             if let Ok(plain) = whole.batch().to_plain()
                 && let Some(failed) = whole.cut(plain)
@@ -246,7 +249,7 @@ impl Records {
 
     /// The compressed batches, or the plain ones, of which at most half of the records have failed and all others are acknowledged.
     /// They stay kept. The held records below `sent_to` count as failed, because they may wait behind a stuck key.
-    pub(super) fn take_partly_failed(
+    pub(crate) fn take_partly_failed(
         &mut self,
         compressed: bool,
         runs: &Runs,
@@ -292,7 +295,7 @@ impl Records {
 
     /// Keeps the failed records instead of their batch. A batch that was dropped and kept anew since it was taken, as by a redrive,
     /// awaits no cut. It stays whole, because it may be needed for other records.
-    pub(super) fn replace(&mut self, failed: FailedRecords) {
+    pub(crate) fn replace(&mut self, failed: FailedRecords) {
         if let Some(kept) = self.kept.get_mut(&failed.range.start)
             && kept.awaits_cut
             && let Delivery::Batch { batch, .. } = &mut kept.delivery
@@ -304,7 +307,7 @@ impl Records {
     }
 
     /// Drops batches, the oldest first, until `bytes` are freed. Returns how many were.
-    pub(super) fn release(&mut self, bytes: u64, must_stay: impl Fn(Range<Offset>) -> bool) -> u64 {
+    pub(crate) fn release(&mut self, bytes: u64, must_stay: impl Fn(Range<Offset>) -> bool) -> u64 {
         let mut freed = 0;
         self.kept.retain(|&from, Kept { to, delivery, .. }| {
             let stays = freed >= bytes || matches!(delivery, Delivery::Gap(_)) || must_stay(from..*to);
@@ -315,7 +318,7 @@ impl Records {
         freed
     }
 
-    pub(super) fn find(&self, offset: Offset) -> Option<&Delivery> {
+    pub(crate) fn find(&self, offset: Offset) -> Option<&Delivery> {
         let (_, Kept { to, delivery, .. }) = self.kept.range(..=offset).next_back()?;
         (*to > offset).then_some(delivery)
     }
@@ -326,7 +329,7 @@ impl Records {
     }
 
     /// Keeps a delivery for those of its first offsets that nothing covers yet.
-    pub(super) fn keep(&mut self, mut delivery: Delivery) {
+    pub(crate) fn keep(&mut self, mut delivery: Delivery) {
         let Range { start, end } = offsets(&delivery);
         let end = end.min(self.next_kept(start));
         if start >= end || self.find(start).is_some() {

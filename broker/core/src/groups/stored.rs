@@ -18,10 +18,10 @@ use felix_wire::{Batch, MemberId, Nanos, Offset, SubscriptionName};
 use super::{
     Groups, Users,
     allowance::Pacing,
-    changes::Changes,
     clocks::{Clocks, since_1970},
     group::{Context, Group},
-    runs::ALL_OFFSETS,
+    ledger::changes::Changes,
+    ledger::runs::ALL_OFFSETS,
 };
 use crate::{
     control::ControlState,
@@ -76,12 +76,12 @@ impl Format {
 
 /// Where the log has a group.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Storage {
+pub(crate) struct Storage {
     /// The next control batch has to contain the group.
-    pub(super) is_due: bool,
-    pub(super) pacing: Pacing,
+    pub(crate) is_due: bool,
+    pub(crate) pacing: Pacing,
     /// The wall time of the last entry that recovery has applied.
-    pub(super) time: Duration,
+    pub(crate) time: Duration,
     /// The offset after the last control batch that contains the group; 0 if there is none.
     written_to: Offset,
     /// Like `written_to`, but a summary has it only together with a schedule.
@@ -103,12 +103,12 @@ pub(super) struct Storage {
 
 impl Storage {
     /// Acknowledged offsets have become unacknowledged, so the former entries no longer count.
-    pub(super) const fn reset(&mut self) {
+    pub(crate) const fn reset(&mut self) {
         self.resets = self.resets.wrapping_add(1);
         self.write_whole();
     }
 
-    pub(super) const fn write_whole(&mut self) {
+    pub(crate) const fn write_whole(&mut self) {
         self.is_due = true;
         self.has_base = false;
     }
@@ -132,12 +132,12 @@ impl Storage {
 
 impl Group {
     /// Whether no crash can undo any change.
-    pub(super) fn is_stored(&self, tail: Offset) -> bool {
+    pub(crate) fn is_stored(&self, tail: Offset) -> bool {
         !self.has_log() || (!self.storage.is_due && self.storage.written_to <= tail)
     }
 
     /// The bytes of the next entry, at the wall time `time`.
-    pub(super) fn entry(&self, clocks: Clocks, time: Duration) -> Vec<u8> {
+    pub(crate) fn entry(&self, clocks: Clocks, time: Duration) -> Vec<u8> {
         format_2::encode(&if self.storage.has_base {
             self.delta(clocks, time)
         } else {
@@ -192,7 +192,7 @@ impl Group {
     }
 
     /// Wakes the members whose changes the log has synced.
-    pub(super) fn confirm_stored(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn confirm_stored(&mut self, context: &mut Context<'_>) {
         if !self.storage.is_awaited {
             return;
         }

@@ -8,8 +8,8 @@ use felix_wire::{GroupKind, Nanos, Offset, SubscriptionName};
 
 use super::entry::{Entry, Replacement, ScheduleChanges};
 use crate::groups::clocks::since_1970;
-use crate::groups::runs::{Run, State};
-use crate::groups::schedule::{Scheduled, ScheduledRange};
+use crate::groups::ledger::runs::{Run, State};
+use crate::groups::ledger::schedule::{Scheduled, ScheduledRange};
 use crate::groups::{Groups, Users};
 use crate::restore::{BEGINNING, GENERATION};
 

@@ -14,14 +14,14 @@ use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 
 use crate::groups::{
     GroupConfig, Users,
-    changes::OffsetSet,
     clocks::Clocks,
     group::Group,
-    member::Member,
-    order::AncestorWait,
-    runs::{ALL_OFFSETS, Run, State},
-    schedule::ScheduledRange,
-    unconfirmed_gap::UnconfirmedGap,
+    kind::order::AncestorWait,
+    ledger::changes::OffsetSet,
+    ledger::runs::{ALL_OFFSETS, Run, State},
+    ledger::schedule::ScheduledRange,
+    members::member::Member,
+    members::unconfirmed_gap::UnconfirmedGap,
 };
 
 /// The session timeout with which a delta removes a member. No member may have it.

@@ -8,8 +8,8 @@ use felix_wire::{GapReason, Generation, GroupKind, MemberId, Offset};
 
 use super::entry::{Entry, Replacement, delayed_until};
 use crate::groups::Users;
-use crate::groups::losses::ISOLATED_AT;
-use crate::groups::runs::Run;
+use crate::groups::group::session::losses::ISOLATED_AT;
+use crate::groups::ledger::runs::Run;
 
 /// The last byte of a run, if the run stands for a gap that no member has confirmed.
 const GAP_RUN: u8 = 2;

@@ -10,8 +10,8 @@ use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 use super::entry::{Entry, REMOVED, Replacement, ScheduleChanges, delay_ms, delayed_until, postponed_until};
 use crate::groups::Users;
 use crate::groups::clocks::{since_1970, to_nanos};
-use crate::groups::runs::{Run, State};
-use crate::groups::schedule::{Scheduled, ScheduledRange};
+use crate::groups::ledger::runs::{Run, State};
+use crate::groups::ledger::schedule::{Scheduled, ScheduledRange};
 
 // The flags of an entry.
 const IS_WHOLE: u8 = 1;
@@ -274,7 +274,7 @@ fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
 mod tests {
     use super::*;
     use crate::groups::group::Group;
-    use crate::groups::order::AncestorWait;
+    use crate::groups::kind::order::AncestorWait;
 
     /// Written by hand from `docs/internals/log.md`.
     const SAMPLE: &[u8] = &[

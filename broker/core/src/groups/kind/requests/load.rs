@@ -17,17 +17,17 @@ struct Probe {
 
 /// What a shard knows about the speed of its responders.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Load {
+pub(crate) struct Load {
     probe: Option<Probe>,
     /// The last two times from a dispatch to its reply.
     samples: [Duration; 2],
     /// A request has waited for too long, and the backlog has not been empty since.
-    pub(super) is_overloaded: bool,
+    pub(crate) is_overloaded: bool,
 }
 
 impl Load {
     /// Requests with this timeout are dispatched.
-    pub(super) fn on_dispatch(&mut self, range: Range<Offset>, timeout: Duration, now: Duration) {
+    pub(crate) fn on_dispatch(&mut self, range: Range<Offset>, timeout: Duration, now: Duration) {
         let is_over = |probe: Probe| range.contains(&probe.offset) || probe.ends_at <= now;
         if self.probe.is_none_or(is_over) {
             self.probe = Some(Probe {
@@ -40,14 +40,14 @@ impl Load {
     }
 
     /// A reply has come, in time or not.
-    pub(super) fn on_reply(&mut self, offset: Offset, now: Duration) {
+    pub(crate) fn on_reply(&mut self, offset: Offset, now: Duration) {
         if let Some(probe) = self.probe.take_if(|probe| probe.offset == offset) {
             self.samples = [self.samples[1], now.saturating_sub(probe.dispatched_at)];
         }
     }
 
     /// The longest wait after which a reply can still come in time.
-    pub(super) fn longest_wait(&self, timeout: Duration) -> Duration {
+    pub(crate) fn longest_wait(&self, timeout: Duration) -> Duration {
         // A single slow request says nothing about the next ones.
         let service_time = self.samples[0].min(self.samples[1]);
         let needed = service_time + service_time / 8 + timeout / 32;

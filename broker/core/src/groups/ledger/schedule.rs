@@ -12,9 +12,9 @@ use core::ops::Range;
 
 use felix_wire::Offset;
 
-use super::changes::OffsetSet;
-use super::group::RANGE_BYTES;
-use super::runs::ALL_OFFSETS;
+use crate::groups::group::RANGE_BYTES;
+use crate::groups::ledger::changes::OffsetSet;
+use crate::groups::ledger::runs::ALL_OFFSETS;
 
 /// A new range takes the records up to this distance from its start, so that it saves memory and is still quick to read.
 const USUAL_OFFSETS: u64 = 64;
@@ -23,22 +23,22 @@ const UPCOMING: usize = 32;
 
 /// A record with a time. Records come due in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Scheduled {
+pub(crate) struct Scheduled {
     /// Its time, in milliseconds since 1970 like all times in this file.
-    pub(super) time: u64,
-    pub(super) offset: Offset,
+    pub(crate) time: u64,
+    pub(crate) offset: Offset,
 }
 
 /// Some scheduled records, as the log stores them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ScheduledRange {
+pub(crate) struct ScheduledRange {
     /// It begins with one of the records, unless the range was cut. So a gap at its start is a real loss.
-    pub(super) offsets: Range<Offset>,
-    pub(super) first: Scheduled,
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) first: Scheduled,
     /// No record has a later time.
-    pub(super) last_time: u64,
+    pub(crate) last_time: u64,
     /// Their number. It is an estimate between a cut and the next read, and only reports use it.
-    pub(super) records: u64,
+    pub(crate) records: u64,
 }
 
 impl ScheduledRange {
@@ -102,7 +102,7 @@ struct Scan {
 }
 
 /// What has to be done for the range that is due.
-pub(super) enum Step {
+pub(crate) enum Step {
     /// The schedule no longer has these records, which are due. Their range had these offsets.
     Due(Vec<Offset>, Range<Offset>),
     /// The records at these offsets have to be passed to [`Schedule::read`].
@@ -110,7 +110,7 @@ pub(super) enum Step {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     /// By their first offset. They do not overlap.
     ranges: BTreeMap<Offset, (ScheduledRange, Upcoming)>,
     by_time: BTreeSet<(Scheduled, Offset)>,
@@ -126,41 +126,41 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// The number of ranges.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ranges.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
 
-    pub(super) const fn records(&self) -> u64 {
+    pub(crate) const fn records(&self) -> u64 {
         self.records
     }
 
     /// An estimate of the records that are due.
-    pub(super) fn due_records(&self, now: u64) -> u64 {
+    pub(crate) fn due_records(&self, now: u64) -> u64 {
         let due = self.within(ALL_OFFSETS).filter(|range| range.is_due(now));
         due.map(|range| range.due_records(now))
             .fold(0, u64::saturating_add)
     }
 
     /// Bytes of memory.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let found = self.known + self.scan.as_ref().map_or(0, |scan| scan.earliest.len());
         self.len() as u64 * 2 * RANGE_BYTES + (found * size_of::<Scheduled>()) as u64
     }
 
-    pub(super) fn first_offset(&self) -> Option<Offset> {
+    pub(crate) fn first_offset(&self) -> Option<Offset> {
         self.ranges.first_key_value().map(|(start, _)| *start)
     }
 
-    pub(super) fn first_time(&self) -> Option<u64> {
+    pub(crate) fn first_time(&self) -> Option<u64> {
         self.by_time.first().map(|(first, _)| first.time)
     }
 
     /// The ranges that overlap `offsets`.
-    pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = &ScheduledRange> {
+    pub(crate) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = &ScheduledRange> {
         let before = self.ranges.range(..offsets.start).next_back();
         let ranges = before.into_iter().chain(self.ranges.range(offsets.start..));
         ranges
@@ -169,26 +169,26 @@ impl Schedule {
             .take_while(move |range| range.offsets.start < offsets.end)
     }
 
-    pub(super) fn overlaps(&self, offsets: Range<Offset>) -> bool {
+    pub(crate) fn overlaps(&self, offsets: Range<Offset>) -> bool {
         self.within(offsets).next().is_some()
     }
 
     /// The parts of `offsets` that lie in due ranges.
-    pub(super) fn due_within(&self, offsets: Range<Offset>, now: u64) -> impl Iterator<Item = Range<Offset>> {
+    pub(crate) fn due_within(&self, offsets: Range<Offset>, now: u64) -> impl Iterator<Item = Range<Offset>> {
         let due = self
             .within(offsets.clone())
             .filter(move |range| range.is_due(now));
         due.map(move |range| range.offsets.start.max(offsets.start)..range.offsets.end.min(offsets.end))
     }
 
-    pub(super) fn has(&self, record: Scheduled) -> bool {
+    pub(crate) fn has(&self, record: Scheduled) -> bool {
         let mut around = self.within(record.offset..record.offset.plus(1));
         around.any(|range| range.first <= record)
     }
 
     /// Adds records, in the order of their offsets. Each is not due, or the schedule [has](Self::has) it already. A range grows only
     /// over offsets that `may_span` accepts.
-    pub(super) fn add(&mut self, records: &[Scheduled], now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
+    pub(crate) fn add(&mut self, records: &[Scheduled], now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
         let takes = |range: &ScheduledRange, offset: Offset| {
             let is_near = range.offsets.start.distance_to(offset) < USUAL_OFFSETS;
             offset < range.offsets.end
@@ -215,7 +215,7 @@ impl Schedule {
     }
 
     /// Joins neighbours, the nearest ones first, until there are at most `limit` ranges or none can be joined.
-    pub(super) fn shrink_to(&mut self, limit: usize, now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
+    pub(crate) fn shrink_to(&mut self, limit: usize, now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
         while self.len() > limit {
             let ranges = self.ranges.values().map(|(range, _)| range);
             let neighbours = ranges.clone().zip(ranges.skip(1));
@@ -247,7 +247,7 @@ impl Schedule {
     }
 
     /// Takes offsets out of their ranges.
-    pub(super) fn cut(&mut self, offsets: Range<Offset>) {
+    pub(crate) fn cut(&mut self, offsets: Range<Offset>) {
         if offsets.is_empty() {
             return;
         }
@@ -269,7 +269,7 @@ impl Schedule {
     }
 
     /// The next step towards the due records; `None` if none is due. One step gives about `most` of them at most.
-    pub(super) fn step(&mut self, now: u64, most: usize) -> Option<Step> {
+    pub(crate) fn step(&mut self, now: u64, most: usize) -> Option<Step> {
         if let Some(scan) = self.scan.take_if(|scan| scan.unread.is_empty()) {
             let (range, _) = self.remove(scan.start)?;
             let upcoming = Upcoming {
@@ -297,7 +297,7 @@ impl Schedule {
 
     /// Takes the scheduled records of the offsets that [`Step::Read`] has named, up to `end`. Returns whether any of those that the
     /// range has is due.
-    pub(super) fn read(&mut self, records: impl Iterator<Item = Scheduled>, end: Offset, now: u64) -> bool {
+    pub(crate) fn read(&mut self, records: impl Iterator<Item = Scheduled>, end: Offset, now: u64) -> bool {
         let Some(scan) = &mut self.scan else {
             return false;
         };
@@ -341,7 +341,7 @@ impl Schedule {
     }
 
     /// Adds a range that overlaps no other.
-    pub(super) fn insert(&mut self, range: ScheduledRange) {
+    pub(crate) fn insert(&mut self, range: ScheduledRange) {
         self.insert_with(range, Upcoming::default());
     }
 
@@ -370,12 +370,12 @@ impl Schedule {
     }
 
     /// Whether the group's next entry has to include the schedule.
-    pub(super) fn is_in_use(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         self.has_changed || !self.is_empty()
     }
 
     /// The offsets within `open` whose ranges may have changed since [`Self::begin_changes`].
-    pub(super) fn changes(&self, open: &Range<Offset>) -> Vec<Range<Offset>> {
+    pub(crate) fn changes(&self, open: &Range<Offset>) -> Vec<Range<Offset>> {
         let mut changes = OffsetSet::default();
         let untracked = self.tracked_below..open.end;
         for offsets in self.changed.iter().chain([untracked]) {
@@ -385,7 +385,7 @@ impl Schedule {
     }
 
     /// The log has the schedule as it is now. No range reaches beyond `next`.
-    pub(super) fn begin_changes(&mut self, next: Offset) {
+    pub(crate) fn begin_changes(&mut self, next: Offset) {
         self.changed = OffsetSet::default();
         self.tracked_below = next;
         self.has_changed = false;

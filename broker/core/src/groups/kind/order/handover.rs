@@ -5,41 +5,41 @@
 
 use felix_wire::{Frame, MemberId};
 
-use super::{
+use crate::groups::{
     group::{Context, Group},
-    member::Member,
-    runs::ALL_OFFSETS,
+    ledger::runs::ALL_OFFSETS,
+    members::member::Member,
 };
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Handover {
+pub(crate) struct Handover {
     /// The member whose acks may not be stored yet.
-    pub(super) unstored: Option<MemberId>,
+    pub(crate) unstored: Option<MemberId>,
     /// The member that knows that the shard's records go to it.
-    pub(super) told: Option<MemberId>,
+    pub(crate) told: Option<MemberId>,
     /// Entries of the log are missing, so a later ack may be known without an earlier one.
-    pub(super) may_lack_acks: bool,
+    pub(crate) may_lack_acks: bool,
     /// See [`GroupAccess::expect_older_leaders`](crate::GroupAccess::expect_older_leaders).
-    pub(super) follows_older_leader: bool,
+    pub(crate) follows_older_leader: bool,
     /// The log has a hole after the group's entry, as after each restore. That state is only old, unless later acks are added to it.
-    pub(super) precedes_hole: bool,
+    pub(crate) precedes_hole: bool,
 }
 
 impl Group {
     /// Whether another member's acks have to be stored before this one gets records.
-    pub(super) fn awaits_acks_of_others(&self, id: MemberId) -> bool {
+    pub(crate) fn awaits_acks_of_others(&self, id: MemberId) -> bool {
         self.is_ordered() && self.handover.unstored.is_some_and(|other| other != id)
     }
 
     /// Whether no other member has records, or acks that are not stored.
-    pub(super) fn may_take_over(&self, id: MemberId) -> bool {
+    pub(crate) fn may_take_over(&self, id: MemberId) -> bool {
         let mut held = self.runs.within(ALL_OFFSETS).filter(|(_, run)| run.is_held());
         !self.awaits_acks_of_others(id)
             && (self.runs.held_records() == 0 || held.all(|(_, run)| run.hold_of(id).is_some()))
     }
 
     /// Tells the member that would get the next record, even if there is none yet.
-    pub(super) fn prepare_handover(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn prepare_handover(&mut self, context: &mut Context<'_>) {
         if self.is_stored(context.tail()) {
             self.handover.unstored = None;
         }
@@ -56,7 +56,7 @@ impl Group {
     }
 
     /// Returns the member if it has a new frame to get.
-    pub(super) fn tell_holder(&mut self, id: MemberId) -> Option<&mut Member> {
+    pub(crate) fn tell_holder(&mut self, id: MemberId) -> Option<&mut Member> {
         // A member whose claims were accepted has had the shard all the time.
         if self.handover.told.replace(id) == Some(id) || self.runs.held_records() > 0 {
             return None;

@@ -8,10 +8,10 @@ use core::ops::Range;
 
 use felix_wire::{MemberId, Offset};
 
-use super::{
+use crate::groups::{
     GroupRefusal, MemoryPressure,
     group::{Context, Group},
-    runs::{Run, State},
+    ledger::runs::{Run, State},
 };
 
 /// Records that a group is to get again.
@@ -21,7 +21,7 @@ pub struct Redrive<'a> {
     pub offsets: &'a [Offset],
     /// The first offset that the shard's log can deliver. A memory stream ignores it.
     pub first_in_log: Offset,
-    /// See [`MemberProgress::postponed_pressure`](super::MemberProgress::postponed_pressure).
+    /// See [`MemberProgress::postponed_pressure`](crate::groups::MemberProgress::postponed_pressure).
     pub postponed_pressure: MemoryPressure,
 }
 
@@ -98,7 +98,7 @@ impl Group {
     }
 
     /// Applies an ack, except to the redriven records that `holder` does not hold.
-    pub(super) fn acknowledge_around_redriven(&mut self, range: Range<Offset>, holder: Option<MemberId>) {
+    pub(crate) fn acknowledge_around_redriven(&mut self, range: Range<Offset>, holder: Option<MemberId>) {
         let is_held = |run: &Run| holder.is_some_and(|member| run.hold_of(member).is_some());
         let runs = self.runs.within(range.clone());
         let spared = Vec::from_iter(runs.filter(|(_, run)| run.is_redriven && !is_held(run)));

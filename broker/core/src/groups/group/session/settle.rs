@@ -4,13 +4,13 @@ use alloc::vec::Vec;
 use core::{ops::Range, time::Duration};
 use felix_wire::{MemberId, Offset, Outcome, Settlement, backoff_after};
 
-use super::{
+use crate::groups::{
     GroupRefusal, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT,
-    deliver_at::MAX_RANGES,
     group::Group,
-    member::{Claims, Consumer, Member},
-    runs::{Hold, Run, State},
-    unconfirmed_gap::FormerIncarnationGap,
+    kind::shared::MAX_RANGES,
+    ledger::runs::{Hold, Run, State},
+    members::member::{Claims, Consumer, Member},
+    members::unconfirmed_gap::FormerIncarnationGap,
 };
 
 /// After a failover, the offsets since the stored state are unacknowledged too, and settlements split them. At this number of runs,
@@ -20,7 +20,7 @@ const MAX_RUNS: usize = 4 * MAX_UNACKNOWLEDGED as usize;
 const MAX_CLAIMED: u64 = 2 * MAX_UNACKNOWLEDGED;
 
 /// Counts a failure. The records become ready after `delay`, or else after the backoff.
-pub(super) fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
+pub(crate) fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
     let delay = delay.unwrap_or_else(|| backoff_after(run.attempt()));
     Run {
         state: if delay.is_zero() {
@@ -65,7 +65,7 @@ impl Group {
     }
 
     /// The member's program has got the first `count` gaps of its QUIC stream. They are kept as one, so only all of them count.
-    pub(super) fn confirm_gaps(&mut self, consumer: &Consumer, count: u64) -> Result<(), GroupRefusal> {
+    pub(crate) fn confirm_gaps(&mut self, consumer: &Consumer, count: u64) -> Result<(), GroupRefusal> {
         let connection = self.connection(consumer)?;
         if count == connection.gaps_sent {
             let was_unconfirmed = connection.unconfirmed_gap.take().is_some();

@@ -7,8 +7,8 @@ use felix_wire::{
     ShardSet, StuckKey, SubscriptionName, USUAL_JOBS_BYTES,
 };
 
-use super::{group::Context, output::Dispatched, unconfirmed_gap::UnconfirmedGap};
 use crate::effect::Effect;
+use crate::groups::{group::Context, members::unconfirmed_gap::UnconfirmedGap, output::Dispatched};
 
 /// Maximum number of batches in one `jobs` frame.
 const MAX_JOB_BATCHES: usize = 256;
@@ -37,28 +37,28 @@ pub struct Consumer {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Member {
-    pub(super) session_timeout: Duration,
+pub(crate) struct Member {
+    pub(crate) session_timeout: Duration,
     /// When the session expires. It does not while the member waits for its join or its leave to be stored.
-    pub(super) expires_at: Duration,
+    pub(crate) expires_at: Duration,
     /// It was a member under a former leader, and has not ended its claims here. Nothing is dispatched meanwhile.
-    pub(super) is_awaited: bool,
-    /// See [`super::hosted`].
-    pub(super) is_hosted: bool,
+    pub(crate) is_awaited: bool,
+    /// See [`crate::groups::hosted`].
+    pub(crate) is_hosted: bool,
     /// It has left, and waits until that is stored.
-    pub(super) is_leaving: bool,
+    pub(crate) is_leaving: bool,
     /// It only finishes its jobs, and wants no assignment.
-    pub(super) is_closing: bool,
+    pub(crate) is_closing: bool,
     /// Grows with each record that it gets. The member with the lowest turn is next, as in fair queueing.
-    pub(super) turn: u64,
+    pub(crate) turn: u64,
     /// Its assignment, on shard 0 of an ordered group.
-    pub(super) shards: ShardSet,
+    pub(crate) shards: ShardSet,
     /// `None` while it has no QUIC stream.
-    pub(super) connection: Option<Connection>,
+    pub(crate) connection: Option<Connection>,
 }
 
 impl Member {
-    pub(super) fn new(session_timeout: Duration) -> Self {
+    pub(crate) fn new(session_timeout: Duration) -> Self {
         Self {
             session_timeout,
             expires_at: Duration::MAX,
@@ -73,35 +73,35 @@ impl Member {
     }
 
     /// Whether it has joined this leader and has not left.
-    pub(super) const fn is_present(&self) -> bool {
+    pub(crate) const fn is_present(&self) -> bool {
         !self.is_leaving && (!self.is_awaited || self.connection.is_some())
     }
 
     /// Whether it has been silent for half of its session timeout.
-    pub(super) fn is_overdue(&self, now: Duration) -> bool {
+    pub(crate) fn is_overdue(&self, now: Duration) -> bool {
         self.expires_at.saturating_sub(now) < self.session_timeout / 2
     }
 
-    pub(super) fn has_key_order(&self) -> bool {
+    pub(crate) fn has_key_order(&self) -> bool {
         self.connection
             .as_ref()
             .is_some_and(|connection| connection.has_key_order)
     }
 
     /// Whether it can be given more records now.
-    pub(super) fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| {
             let left = connection.credit_left();
             left.records > 0 && left.bytes > 0 && !connection.outbox.is_full
         })
     }
 
-    pub(super) fn wake(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn wake(&mut self, context: &mut Context<'_>) {
         self.wake_by(Duration::ZERO, context);
     }
 
     /// Wakes its task, unless that polls by `deadline` anyway.
-    pub(super) fn wake_by(&mut self, deadline: Duration, context: &mut Context<'_>) {
+    pub(crate) fn wake_by(&mut self, deadline: Duration, context: &mut Context<'_>) {
         if let Some(connection) = &mut self.connection
             && deadline < connection.polls_at
         {
@@ -113,7 +113,7 @@ impl Member {
 
 /// What the settlements at the beginning of a QUIC stream refer to. The first credit ends this phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Claims {
+pub(crate) enum Claims {
     /// The member does not resume.
     None,
     /// To records that this shard has dispatched, possibly under a former leader.
@@ -124,45 +124,45 @@ pub(super) enum Claims {
 
 /// The state of a member's QUIC stream.
 #[derive(Clone, Debug)]
-pub(super) struct Connection {
-    pub(super) id: ConsumerId,
+pub(crate) struct Connection {
+    pub(crate) id: ConsumerId,
     session_timeout: Duration,
     /// `None` after the first credit.
-    pub(super) claims: Option<Claims>,
-    pub(super) options: MemberOptions,
+    pub(crate) claims: Option<Claims>,
+    pub(crate) options: MemberOptions,
     /// The shard has agreed to key order.
-    pub(super) has_key_order: bool,
-    pub(super) stuck_key: StuckKey,
-    pub(super) credit: MemberCredit,
+    pub(crate) has_key_order: bool,
+    pub(crate) stuck_key: StuckKey,
+    pub(crate) credit: MemberCredit,
     /// What was dispatched against the credit. Its bytes are estimates until the caller has reported what it sent.
-    pub(super) used: MemberCredit,
-    pub(super) outbox: Outbox,
+    pub(crate) used: MemberCredit,
+    pub(crate) outbox: Outbox,
     /// The gap of the last poll. The next poll shows that it was written.
-    pub(super) gap_in_write: Option<Range<Offset>>,
-    pub(super) unconfirmed_gap: UnconfirmedGap,
+    pub(crate) gap_in_write: Option<Range<Offset>>,
+    pub(crate) unconfirmed_gap: UnconfirmedGap,
     /// The number of its gap frames.
-    pub(super) gaps_sent: u64,
+    pub(crate) gaps_sent: u64,
     /// `fetch isolated` frames without a response.
-    pub(super) fetches: u64,
-    pub(super) last_fetch: FetchIsolated,
-    pub(super) is_assignment_due: bool,
+    pub(crate) fetches: u64,
+    pub(crate) last_fetch: FetchIsolated,
+    pub(crate) is_assignment_due: bool,
     /// The number of its settle and reply frames.
-    pub(super) settles: u64,
+    pub(crate) settles: u64,
     /// How many of its changes are synced. Each settle or reply frame is one change, and so is its leave.
-    pub(super) stored: u64,
+    pub(crate) stored: u64,
     /// The end of a control batch that is not synced yet, and the number of its changes in that batch.
-    pub(super) in_write: Option<(Offset, u64)>,
+    pub(crate) in_write: Option<(Offset, u64)>,
     /// Its postponements whose storing is deferred: the number of frames before each, and when it ends. Both rise.
     deferred: VecDeque<(u64, Duration)>,
     /// The status as the member knows it, and when the last status frame was sent.
-    pub(super) told: GroupStatus,
-    pub(super) told_at: Option<Duration>,
+    pub(crate) told: GroupStatus,
+    pub(crate) told_at: Option<Duration>,
     /// Its task polls by this time without being woken.
-    pub(super) polls_at: Duration,
+    pub(crate) polls_at: Duration,
 }
 
 impl Connection {
-    pub(super) fn new(id: ConsumerId, claims: Claims, session_timeout: Duration) -> Self {
+    pub(crate) fn new(id: ConsumerId, claims: Claims, session_timeout: Duration) -> Self {
         Self {
             id,
             session_timeout,
@@ -189,7 +189,7 @@ impl Connection {
         }
     }
 
-    pub(super) const fn credit_left(&self) -> MemberCredit {
+    pub(crate) const fn credit_left(&self) -> MemberCredit {
         MemberCredit {
             records: self.credit.records.saturating_sub(self.used.records),
             bytes: self.credit.bytes.saturating_sub(self.used.bytes),
@@ -198,7 +198,7 @@ impl Connection {
 
     /// The current settle frame has a postponement that a crash may undo. It does not count as stored until that has ended, so
     /// that the member would send it again.
-    pub(super) fn withhold_confirmation(&mut self, until: Duration) {
+    pub(crate) fn withhold_confirmation(&mut self, until: Duration) {
         // Whole seconds keep the list short.
         let until = Duration::from_secs(until.as_secs() + 1);
         if self.deferred.back().is_none_or(|(_, last)| *last < until) {
@@ -206,12 +206,12 @@ impl Connection {
         }
     }
 
-    pub(super) fn forget_ended_postponements(&mut self, now: Duration) {
+    pub(crate) fn forget_ended_postponements(&mut self, now: Duration) {
         while self.deferred.pop_front_if(|(_, until)| *until <= now).is_some() {}
     }
 
     /// Lets the deferred postponements count as stored with the next entry, which has to have them. Returns whether there are any.
-    pub(super) fn await_deferred_postponements(&mut self) -> bool {
+    pub(crate) fn await_deferred_postponements(&mut self) -> bool {
         let Some(&(frames, _)) = self.deferred.front() else {
             return false;
         };
@@ -222,7 +222,7 @@ impl Connection {
     }
 
     /// The member's own status, from that of its group.
-    pub(super) fn status(&self, of_group: GroupStatus) -> GroupStatus {
+    pub(crate) fn status(&self, of_group: GroupStatus) -> GroupStatus {
         let frames = self.deferred.front().map_or(self.settles, |(frames, _)| *frames);
         GroupStatus {
             stored: self.stored.min(frames),
@@ -231,7 +231,7 @@ impl Connection {
     }
 
     /// When the member has to be sent a status.
-    pub(super) fn status_due_at(&self, of_group: GroupStatus) -> Duration {
+    pub(crate) fn status_due_at(&self, of_group: GroupStatus) -> Duration {
         let status = self.status(of_group);
         let due_at = match self.told_at {
             None => Duration::ZERO,
@@ -250,11 +250,11 @@ impl Connection {
 
 /// What was dispatched to a member and waits for its task: one `jobs` frame, or one gap.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outbox {
-    pub(super) jobs: Vec<Dispatched>,
-    pub(super) gap: Option<Gap>,
+pub(crate) struct Outbox {
+    pub(crate) jobs: Vec<Dispatched>,
+    pub(crate) gap: Option<Gap>,
     /// The frames of key order and handovers, which precede the jobs.
-    pub(super) notices: Vec<Frame>,
+    pub(crate) notices: Vec<Frame>,
     /// The plain length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
     whole_bytes: usize,
     is_full: bool,
@@ -262,7 +262,7 @@ pub(super) struct Outbox {
 
 impl Outbox {
     /// Makes space for records of a batch of this plain length. Returns false if the outbox has to be emptied first.
-    pub(super) fn reserve(&mut self, batch_len: usize) -> bool {
+    pub(crate) fn reserve(&mut self, batch_len: usize) -> bool {
         self.whole_bytes += batch_len;
         let fits = self.jobs.is_empty() || self.whole_bytes <= USUAL_JOBS_BYTES;
         self.is_full = self.whole_bytes >= USUAL_JOBS_BYTES || self.jobs.len() + 1 >= MAX_JOB_BATCHES;
@@ -270,7 +270,7 @@ impl Outbox {
     }
 
     /// Like [`Self::reserve`], for a gap.
-    pub(super) fn reserve_for_gap(&mut self) -> bool {
+    pub(crate) fn reserve_for_gap(&mut self) -> bool {
         self.is_full = true;
         self.jobs.is_empty()
     }

@@ -5,17 +5,17 @@ use core::ops::Range;
 
 use felix_wire::{Gap, GapReason, Lost, Offset};
 
-use super::member::ConsumerId;
+use crate::groups::members::member::ConsumerId;
 
 /// The gap for the records of a former incarnation of the shard. It cannot be joined with others, because it has no end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FormerIncarnationGap {
+pub(crate) enum FormerIncarnationGap {
     Due,
     SentTo(ConsumerId),
 }
 
 impl FormerIncarnationGap {
-    pub(super) const GAP: Gap = Gap {
+    pub(crate) const GAP: Gap = Gap {
         from: Offset::ZERO,
         to: None,
         reason: GapReason::FormerIncarnation,
@@ -25,13 +25,13 @@ impl FormerIncarnationGap {
 
 /// The unconfirmed gaps, joined into one so that their memory is bounded.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct UnconfirmedGap {
+pub(crate) struct UnconfirmedGap {
     gap: Option<Gap>,
 }
 
 impl UnconfirmedGap {
     /// A gap that was read from the log.
-    pub(super) const fn recovered(range: Range<Offset>, reason: GapReason) -> Self {
+    pub(crate) const fn recovered(range: Range<Offset>, reason: GapReason) -> Self {
         Self {
             gap: Some(Gap {
                 from: range.start,
@@ -42,7 +42,7 @@ impl UnconfirmedGap {
         }
     }
 
-    pub(super) fn add(&mut self, gap: Gap) {
+    pub(crate) fn add(&mut self, gap: Gap) {
         self.gap = Some(self.gap.map_or(gap, |before| Gap {
             from: before.from.min(gap.from),
             to: before.to.max(gap.to),
@@ -58,13 +58,13 @@ impl UnconfirmedGap {
     }
 
     /// Adds the gaps of a QUIC stream that has ended.
-    pub(super) fn append(&mut self, other: Self) {
+    pub(crate) fn append(&mut self, other: Self) {
         if let Some(gap) = other.gap {
             self.add(gap);
         }
     }
 
-    pub(super) const fn take(&mut self) -> Option<Gap> {
+    pub(crate) const fn take(&mut self) -> Option<Gap> {
         self.gap.take()
     }
 }

@@ -5,13 +5,13 @@ use core::{ops::Range, time::Duration};
 
 use felix_wire::{Batch, Gap, GroupStatus, Lost, MemberId, Offset};
 
-use super::{
+use crate::cursor::Delivery;
+use crate::groups::{
     CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT,
     group::{Context, Group},
+    ledger::runs::{Run, State},
     output::Dispatched,
-    runs::{Run, State},
 };
-use crate::cursor::Delivery;
 
 /// Records are not split into smaller shares than this for evenness alone, because each share costs a wake-up and a frame.
 const MIN_SHARE: u64 = 32;
@@ -62,13 +62,13 @@ impl Group {
     }
 
     /// Whether all former members have made their claims, and an ordered group waits neither for another shard nor for an ack.
-    pub(super) fn may_dispatch(&self) -> bool {
+    pub(crate) fn may_dispatch(&self) -> bool {
         !(self.awaits_claims()
             || self.awaits_ancestors()
             || (self.is_ordered() && self.runs.held_records() > 0))
     }
 
-    pub(super) fn awaits_claims(&self) -> bool {
+    pub(crate) fn awaits_claims(&self) -> bool {
         self.members.values().any(|member| member.is_awaited)
     }
 
@@ -87,7 +87,7 @@ impl Group {
     }
 
     /// How many more records may be in progress. Ready ones do not count, so redeliveries go out at the limit too.
-    pub(super) fn capacity(&self) -> u64 {
+    pub(crate) fn capacity(&self) -> u64 {
         // The lowest record of an ordered group must not wait for its successors.
         let least = u64::from(self.is_ordered() && self.runs.held_records() == 0);
         MAX_UNACKNOWLEDGED
@@ -149,7 +149,7 @@ impl Group {
         }
     }
 
-    pub(super) fn takes_no_new_records(&self) -> bool {
+    pub(crate) fn takes_no_new_records(&self) -> bool {
         self.takes_no_due_records() || self.exceeds_postponed_limit() || self.is_held_up_by_early_record()
     }
 
@@ -163,7 +163,7 @@ impl Group {
     }
 
     /// The most records that a member gets in one turn.
-    pub(super) fn share(&self, stable: Offset) -> u64 {
+    pub(crate) fn share(&self, stable: Offset) -> u64 {
         match self.control_pressure {
             MemoryPressure::Low => {}
             MemoryPressure::High => return MIN_SHARE,
@@ -186,7 +186,7 @@ impl Group {
     }
 
     /// Acknowledges the start of `range` if no member has to see it: a control batch, or requests that nobody waits for.
-    pub(super) fn skip(&mut self, range: Range<Offset>, context: &mut Context<'_>) -> bool {
+    pub(crate) fn skip(&mut self, range: Range<Offset>, context: &mut Context<'_>) -> bool {
         let end = if self.has_log() {
             self.end_of_empty_offsets(range.start, context)
         } else {
@@ -211,7 +211,7 @@ impl Group {
     }
 
     /// Only the log has this offset. All members that could get it are woken, because the task of one may be blocked in a write.
-    pub(super) fn request_read(&mut self, from: Offset, context: &mut Context<'_>) {
+    pub(crate) fn request_read(&mut self, from: Offset, context: &mut Context<'_>) {
         self.records.wanted = Some(from);
         if !self.records.is_being_read() {
             let able = self.members.values_mut().filter(|member| member.has_capacity());
@@ -220,7 +220,7 @@ impl Group {
     }
 
     /// Puts as much of `range` into a member's outbox as its credit allows, and returns that part. `None` if the outbox is full.
-    pub(super) fn give_records(
+    pub(crate) fn give_records(
         &mut self,
         id: MemberId,
         range: Range<Offset>,
@@ -258,7 +258,7 @@ impl Group {
     }
 
     /// Like [`Self::give_records`], for the part of a gap that lies in `range`.
-    pub(super) fn give_gap(&mut self, id: MemberId, range: Range<Offset>, gap: Gap) -> Option<Range<Offset>> {
+    pub(crate) fn give_gap(&mut self, id: MemberId, range: Range<Offset>, gap: Gap) -> Option<Range<Offset>> {
         let outbox = &mut self.members.get_mut(&id)?.connection.as_mut()?.outbox;
         if !outbox.reserve_for_gap() {
             return None;
@@ -280,7 +280,7 @@ impl Group {
     }
 
     /// Records that offsets were dispatched, new ones or those of one run.
-    pub(super) fn hold(&mut self, range: Range<Offset>, run: Run) {
+    pub(crate) fn hold(&mut self, range: Range<Offset>, run: Run) {
         assert!(
             range.start <= self.next,
             "a group skips no offset when it dispatches"
@@ -295,14 +295,14 @@ impl Group {
     }
 
     /// The isolated records that could be fetched now, if there are any: the first run of them.
-    pub(super) fn fetchable(&self) -> Option<(Range<Offset>, Run)> {
+    pub(crate) fn fetchable(&self) -> Option<(Range<Offset>, Run)> {
         let (range, run) = self.runs.first_isolated()?;
         let is_next = !self.is_ordered() || range.start == self.position();
         (is_next && self.may_dispatch()).then_some((range, run))
     }
 
     /// The backlog and the number of isolated records, which are the same for all members.
-    pub(super) fn status(&self, stable: Offset) -> GroupStatus {
+    pub(crate) fn status(&self, stable: Offset) -> GroupStatus {
         let saturated = |records| u32::try_from(records).unwrap_or(u32::MAX);
         let isolated = match self.fetchable() {
             Some(_) if self.is_ordered() => 1,

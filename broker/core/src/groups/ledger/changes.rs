@@ -5,14 +5,14 @@ use core::ops::Range;
 
 use felix_wire::Offset;
 
-use super::runs::{Run, State};
+use crate::groups::ledger::runs::{Run, State};
 
 /// Ranges of offsets. Those that touch are merged.
 #[derive(Clone, Debug, Default)]
-pub(super) struct OffsetSet(BTreeMap<Offset, Offset>);
+pub(crate) struct OffsetSet(BTreeMap<Offset, Offset>);
 
 impl OffsetSet {
-    pub(super) fn insert(&mut self, mut range: Range<Offset>) {
+    pub(crate) fn insert(&mut self, mut range: Range<Offset>) {
         if range.is_empty() {
             return;
         }
@@ -25,40 +25,40 @@ impl OffsetSet {
         self.0.insert(range.start, range.end);
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = Range<Offset>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Range<Offset>> {
         self.0.iter().map(|(from, to)| *from..*to)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn retain(&mut self, keeps: impl Fn(Range<Offset>) -> bool) {
+    pub(crate) fn retain(&mut self, keeps: impl Fn(Range<Offset>) -> bool) {
         self.0.retain(|from, to| keeps(*from..*to));
     }
 }
 
 /// The changes of the runs that the log has. Their number is bounded by that of the runs, then and now.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Changes {
+pub(crate) struct Changes {
     /// All offsets from here on count as changed. Most records are dispatched and acknowledged between two entries, and are never
     /// tracked. Neither are those of a memory stream.
-    pub(super) tracked_below: Offset,
+    pub(crate) tracked_below: Offset,
     /// The offsets that the next entry has to have, such as the acknowledged ones.
-    pub(super) required: OffsetSet,
+    pub(crate) required: OffsetSet,
     /// The offsets whose failures, losses or delays have changed. They may be deferred.
-    pub(super) failed: OffsetSet,
+    pub(crate) failed: OffsetSet,
 }
 
 impl Changes {
     /// Makes the next entry have the runs in `range`, also if failures are deferred.
-    pub(super) fn require(&mut self, range: Range<Offset>) {
+    pub(crate) fn require(&mut self, range: Range<Offset>) {
         self.required
             .insert(range.start..range.end.min(self.tracked_below));
     }
 
     /// Records that `run` became `changed` in `range`. The log does not say who holds a run, and a delay ends there by itself.
-    pub(super) fn record(&mut self, range: &Range<Offset>, run: Run, changed: Option<Run>) {
+    pub(crate) fn record(&mut self, range: &Range<Offset>, run: Run, changed: Option<Run>) {
         let tracked = range.start..range.end.min(self.tracked_below);
         let Some(changed) = changed else {
             return self.required.insert(tracked);

@@ -5,15 +5,15 @@ use core::{mem, ops::Range, time::Duration};
 
 use felix_wire::{Assignment, FetchIsolated, Generation, Offset};
 
-use super::{
-    GroupRefusal,
-    group::{Context, Group},
-    losses::Fetch,
-    member::Consumer,
-    output::{Dispatched, MemberOutput, MemberProgress},
-    unconfirmed_gap::FormerIncarnationGap,
-};
 use crate::cursor::Delivery;
+use crate::groups::{
+    GroupRefusal,
+    group::session::losses::Fetch,
+    group::{Context, Group},
+    members::member::Consumer,
+    members::unconfirmed_gap::FormerIncarnationGap,
+    output::{Dispatched, MemberOutput, MemberProgress},
+};
 
 impl Group {
     /// See [`GroupAccess::poll`](crate::GroupAccess::poll).
@@ -53,7 +53,7 @@ impl Group {
     }
 
     /// The frames of the last poll are written, or its read has ended.
-    pub(super) fn begin_poll(
+    pub(crate) fn begin_poll(
         &mut self,
         consumer: &Consumer,
         progress: MemberProgress,
@@ -79,7 +79,7 @@ impl Group {
         Ok(())
     }
 
-    pub(super) fn take_outbox(
+    pub(crate) fn take_outbox(
         &mut self,
         consumer: &Consumer,
         output: &mut MemberOutput,

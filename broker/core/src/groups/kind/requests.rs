@@ -2,6 +2,8 @@
 //! *abandoned*: it counts as acknowledged, and is not dispatched any more. One that has waited too long for a responder is *shed*: it
 //! counts as acknowledged too, and its requester is told. The requests of a *paused* requester are delayed, and others pass them.
 
+pub(crate) mod load;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -9,21 +11,21 @@ use core::time::Duration;
 
 use felix_wire::{ErrorCode, GroupKind, Offset, Outcome, Reply, Settlement, Shed};
 
-use super::group::{Context, Group};
-use super::load::Load;
-use super::member::{Claims, Consumer, Member};
-use super::runs::{Run, State};
-use super::{GroupRefusal, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 use crate::effect::{Answer, Effect, PublisherId};
+use crate::groups::group::{Context, Group};
+use crate::groups::kind::requests::load::Load;
+use crate::groups::ledger::runs::{Run, State};
+use crate::groups::members::member::{Claims, Consumer, Member};
+use crate::groups::{GroupRefusal, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 
 /// A batch of requests.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Request {
+pub(crate) struct Request {
     to: Offset,
     /// `None` once the batch is abandoned. It then stays only until dispatch has skipped it.
     requester: Option<PublisherId>,
     timeout: Duration,
-    pub(super) expires_at: Duration,
+    pub(crate) expires_at: Duration,
 }
 
 impl Request {
@@ -38,15 +40,15 @@ impl Request {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Requests {
+pub(crate) struct Requests {
     /// By their first offset.
     batches: BTreeMap<Offset, Request>,
     paused: BTreeSet<PublisherId>,
-    pub(super) load: Load,
+    pub(crate) load: Load,
 }
 
 impl Requests {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.batches.len()
     }
 
@@ -56,17 +58,17 @@ impl Requests {
     }
 
     /// When the request at `offset` expires; `None` unless a requester waits for it.
-    pub(super) fn expiry_of(&self, offset: Offset) -> Option<Duration> {
+    pub(crate) fn expiry_of(&self, offset: Offset) -> Option<Duration> {
         let request = self.find(offset)?;
         request.requester.map(|_| request.expires_at)
     }
 
-    pub(super) fn end_of_abandoned(&self, offset: Offset) -> Option<Offset> {
+    pub(crate) fn end_of_abandoned(&self, offset: Offset) -> Option<Offset> {
         let request = self.find(offset)?;
         request.requester.is_none().then_some(request.to)
     }
 
-    pub(super) fn next_expiry(&self) -> Duration {
+    pub(crate) fn next_expiry(&self) -> Duration {
         let pending = self
             .batches
             .values()
@@ -93,7 +95,7 @@ impl Requests {
     }
 
     /// Drops the batches that overlap `range` and are done.
-    pub(super) fn prune(&mut self, range: Range<Offset>, is_done: impl Fn(Range<Offset>) -> bool) {
+    pub(crate) fn prune(&mut self, range: Range<Offset>, is_done: impl Fn(Range<Offset>) -> bool) {
         let mut below = range.end;
         while let Some((&from, &Request { to, .. })) = self.batches.range(..below).next_back()
             && to > range.start
@@ -136,7 +138,7 @@ impl Group {
     }
 
     /// Notes the dispatch of records of one batch, if they are requests.
-    pub(super) fn time_requests(&mut self, range: Range<Offset>) {
+    pub(crate) fn time_requests(&mut self, range: Range<Offset>) {
         if let Some(&Request { timeout, .. }) = self.requests.find(range.start) {
             let now = self.now();
             self.requests.load.on_dispatch(range, timeout, now);
@@ -144,7 +146,7 @@ impl Group {
     }
 
     /// Sheds the requests at the start of `range` if they are late. Returns whether it did.
-    pub(super) fn shed(&mut self, range: Range<Offset>, run: Run, context: &mut Context<'_>) -> bool {
+    pub(crate) fn shed(&mut self, range: Range<Offset>, run: Run, context: &mut Context<'_>) -> bool {
         // After a failure or a loss, the request may have been carried out.
         if run != Run::NEW {
             return false;
@@ -211,7 +213,7 @@ impl Group {
     }
 
     /// Delays records of one batch if they are requests of a paused requester. Returns whether it did.
-    pub(super) fn delay_if_paused(&mut self, range: Range<Offset>, run: Run) -> bool {
+    pub(crate) fn delay_if_paused(&mut self, range: Range<Offset>, run: Run) -> bool {
         if self.requests.paused.is_empty() || run != Run::NEW {
             return false;
         }
@@ -237,7 +239,7 @@ impl Group {
         self.abandon_requests(|request| request.requester == Some(requester));
     }
 
-    pub(super) fn abandon_requests(&mut self, applies: impl Fn(&Request) -> bool) {
+    pub(crate) fn abandon_requests(&mut self, applies: impl Fn(&Request) -> bool) {
         let mut abandoned = Vec::new();
         let now = self.now();
         for (&from, request) in &mut self.requests.batches {

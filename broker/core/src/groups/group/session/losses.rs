@@ -15,22 +15,22 @@ use core::time::Duration;
 
 use felix_wire::{MemberId, Offset};
 
-use super::{
-    group::{Context, Group},
-    member::Outbox,
-    output::Dispatched,
-    runs::{Hold, Run, State},
-    settle::fail,
-};
 use crate::cursor::Delivery;
+use crate::groups::{
+    group::session::settle::fail,
+    group::{Context, Group},
+    ledger::runs::{Hold, Run, State},
+    members::member::Outbox,
+    output::Dispatched,
+};
 
 /// From this number of losses on, records are isolated.
-pub(super) const ISOLATED_AT: u8 = 2;
+pub(crate) const ISOLATED_AT: u8 = 2;
 /// The most records in the response to a `fetch isolated`. If one of them kills the member, the others go out one at a time.
 const MAX_FETCHED: u64 = 16;
 
 /// The outcome of a `fetch isolated`.
-pub(super) enum Fetch {
+pub(crate) enum Fetch {
     /// The records, if there are any.
     Done(Vec<Dispatched>),
     /// Only the log has the record at this offset.
@@ -39,16 +39,16 @@ pub(super) enum Fetch {
 
 impl Run {
     /// Whether the records go out only in response to `fetch isolated`.
-    pub(super) const fn is_isolated(self) -> bool {
+    pub(crate) const fn is_isolated(self) -> bool {
         self.losses >= ISOLATED_AT
     }
 
-    pub(super) const fn goes_alone(self) -> bool {
+    pub(crate) const fn goes_alone(self) -> bool {
         self.losses > ISOLATED_AT
     }
 
     /// The run after the loss of the member that had this hold on it.
-    pub(super) fn after_loss(self, hold: Hold, now: Duration) -> Self {
+    pub(crate) fn after_loss(self, hold: Hold, now: Duration) -> Self {
         if hold.is_unannounced {
             return self.with(State::Ready);
         }
@@ -66,7 +66,7 @@ impl Run {
 
 impl Group {
     /// Gives a member the first isolated record, and up to `more` others with it.
-    pub(super) fn fetch_isolated(&mut self, id: MemberId, more: u16, context: &mut Context<'_>) -> Fetch {
+    pub(crate) fn fetch_isolated(&mut self, id: MemberId, more: u16, context: &mut Context<'_>) -> Fetch {
         if self
             .members
             .get(&id)

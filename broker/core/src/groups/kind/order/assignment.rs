@@ -8,12 +8,12 @@ use core::cmp::Reverse;
 
 use felix_wire::{MemberId, ShardId, ShardSet};
 
-use super::group::{Context, Group};
-use super::member::Member;
+use crate::groups::group::{Context, Group};
+use crate::groups::members::member::Member;
 
 impl Group {
     /// Gives a member that is new to this leader the shards that it says it had.
-    pub(super) fn resume_assignment(&mut self, id: MemberId, former: &ShardSet, context: &mut Context<'_>) {
+    pub(crate) fn resume_assignment(&mut self, id: MemberId, former: &ShardSet, context: &mut Context<'_>) {
         let count = self.shards_to_assign;
         let former: ShardSet = former.iter().filter(|shard| shard.0 < count).collect();
         if former.is_empty() {
@@ -35,7 +35,7 @@ impl Group {
     }
 
     /// Evens out the assignment. A new leader first waits until the former members have said what they had.
-    pub(super) fn rebalance(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn rebalance(&mut self, context: &mut Context<'_>) {
         if self.shards_to_assign == 0 || self.awaits_claims() {
             return;
         }

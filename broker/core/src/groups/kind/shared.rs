@@ -1,6 +1,6 @@
 //! Keeps the records of a shared group from its members until the time in their header `felix.deliver-at`.
 //!
-//! Dispatch reads the headers, and sets early records aside: into the [schedule](super::schedule), or as postponed runs if the schedule
+//! Dispatch reads the headers, and sets early records aside: into the [schedule](crate::groups::schedule), or as postponed runs if the schedule
 //! is full or a memory stream has only a few. Due records of the schedule become runs, a limited number at a time.
 
 use alloc::vec::Vec;
@@ -9,14 +9,14 @@ use core::time::Duration;
 
 use felix_wire::{Batch, GroupKind, Offset, deliver_at};
 
-use super::group::{Context, Group, TIMER_RESOLUTION};
-use super::runs::{ALL_OFFSETS, Run, State};
-use super::schedule::{Scheduled, Step};
-use super::{CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 use crate::cursor::Delivery;
+use crate::groups::group::{Context, Group, TIMER_RESOLUTION};
+use crate::groups::ledger::runs::{ALL_OFFSETS, Run, State};
+use crate::groups::ledger::schedule::{Scheduled, Step};
+use crate::groups::{CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 
 /// Beyond this number of ranges, neighbours are joined.
-pub(super) const MAX_RANGES: usize = 1024;
+pub(crate) const MAX_RANGES: usize = 1024;
 /// The same while memory for postponed records is short.
 const FEW_RANGES: usize = 128;
 /// Under critical pressure a schedule may have this many ranges, or one for each [`LARGE_RANGE`] of its records.
@@ -30,33 +30,33 @@ const SEARCHED_BYTES: usize = 1 << 20;
 
 /// How far a group has read the headers of its records.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Search {
+pub(crate) struct Search {
     /// The records at these offsets that wait for a member are not early.
-    pub(super) checked: Range<Offset>,
+    pub(crate) checked: Range<Offset>,
     /// The next new record is early, and there was no room for it.
     is_held_up: bool,
     /// The postponed runs from this offset on may be scheduled records, which belong into the schedule. `None` if none is.
     unsorted_from: Option<Offset>,
     /// The schedule gets the next read of the log. It takes turns with dispatch, so that neither starves.
-    pub(super) has_next_read: bool,
+    pub(crate) has_next_read: bool,
     /// What is left of [`SEARCHED_BYTES`] in this dispatch.
     bytes_left: usize,
 }
 
 impl Search {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             unsorted_from: Some(Offset::ZERO),
             ..Self::default()
         }
     }
 
-    pub(super) const fn begin_dispatch(&mut self) {
+    pub(crate) const fn begin_dispatch(&mut self) {
         self.bytes_left = SEARCHED_BYTES;
     }
 
     /// Whether the rest of the work is left to the next dispatch.
-    pub(super) const fn has_to_pause(&self) -> bool {
+    pub(crate) const fn has_to_pause(&self) -> bool {
         self.bytes_left == 0
     }
 
@@ -64,7 +64,7 @@ impl Search {
         self.bytes_left = self.bytes_left.saturating_sub(batch.len());
     }
 
-    pub(super) fn forget_checks(&mut self) {
+    pub(crate) fn forget_checks(&mut self) {
         self.checked = Range::default();
         self.is_held_up = false;
     }
@@ -93,7 +93,7 @@ const fn may_be_scheduled(run: Run) -> bool {
 
 impl Group {
     /// The wall time in milliseconds.
-    pub(super) fn wall_millis(&self) -> u64 {
+    pub(crate) fn wall_millis(&self) -> u64 {
         u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX)
     }
 
@@ -117,13 +117,13 @@ impl Group {
     }
 
     /// Whether new records wait, because the next one is early and cannot be set aside.
-    pub(super) fn is_held_up_by_early_record(&self) -> bool {
+    pub(crate) fn is_held_up_by_early_record(&self) -> bool {
         self.search.is_held_up && self.room_for_early_records() == 0
     }
 
     /// Checks the times of offsets that are about to be dispatched, new ones or those of one run. Returns the end of those that may
     /// go, or `None` if the caller has to choose again.
-    pub(super) fn check_times(&mut self, offsets: Range<Offset>, run: Run, batch: &Batch) -> Option<Offset> {
+    pub(crate) fn check_times(&mut self, offsets: Range<Offset>, run: Run, batch: &Batch) -> Option<Offset> {
         if self.config.kind != GroupKind::Shared || run.failures > 0 {
             return Some(offsets.end);
         }
@@ -226,7 +226,7 @@ impl Group {
     }
 
     /// Joins the ranges that were cut or due when the limit was reached, and drops the batches that were only read for their headers.
-    pub(super) fn tidy_schedule(&mut self) {
+    pub(crate) fn tidy_schedule(&mut self) {
         self.shrink_schedule(MAX_RANGES);
         if self.has_log() {
             self.drop_acknowledged_batches(ALL_OFFSETS);
@@ -234,7 +234,7 @@ impl Group {
     }
 
     /// Makes runs of the schedule's due records, and asks for the read of the log that this needs.
-    pub(super) fn load_due_records(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn load_due_records(&mut self, context: &mut Context<'_>) {
         if self.schedule.is_empty() {
             return;
         }
@@ -297,7 +297,7 @@ impl Group {
 
     /// Takes the offsets that a resuming member names out of the due ranges. The former leader may have dispatched them since its last
     /// entry.
-    pub(super) fn unschedule_claims(&mut self, offsets: Range<Offset>) {
+    pub(crate) fn unschedule_claims(&mut self, offsets: Range<Offset>) {
         for due in Vec::from_iter(self.schedule.due_within(offsets, self.wall_millis())) {
             self.unschedule(due);
         }
@@ -323,7 +323,7 @@ impl Group {
 
     /// Moves scheduled records from postponed runs into the schedule, which frees their memory. Such runs come from a time when the
     /// schedule was full, or from a release that stored none. It reads the log only when nothing else has to.
-    pub(super) fn sort_postponed_runs(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn sort_postponed_runs(&mut self, context: &mut Context<'_>) {
         while let Some(from) = self.search.unsorted_from
             && self.has_log()
             && self.uses_ranges()
@@ -360,7 +360,7 @@ impl Group {
     }
 
     /// Whether the headers of these offsets are about to be read.
-    pub(super) fn is_searched_soon(&self, offsets: Range<Offset>) -> bool {
+    pub(crate) fn is_searched_soon(&self, offsets: Range<Offset>) -> bool {
         let is_unsorted = |from: Offset| {
             let mut runs = self.runs.within(offsets.start.max(from)..offsets.end);
             self.uses_ranges() && runs.any(|(_, run)| may_be_scheduled(run))
@@ -370,7 +370,7 @@ impl Group {
     }
 
     /// Makes the timer end when the schedule's first record comes due. One that is due already waits for something else.
-    pub(super) fn set_timer_for_schedule(&mut self) {
+    pub(crate) fn set_timer_for_schedule(&mut self) {
         if let Some(time) = self.schedule.first_time()
             && time > self.wall_millis()
         {

@@ -8,13 +8,13 @@ use core::{ops::Range, time::Duration};
 
 use felix_wire::{Batch, Gap, JoinGroup, MemberCredit, MemberId, Offset};
 
-use super::{
+use crate::groups::{
     GroupRefusal,
+    group::session::losses::Fetch,
     group::{Context, Group},
-    losses::Fetch,
-    member::{Consumer, ConsumerId},
+    ledger::runs::ALL_OFFSETS,
+    members::member::{Consumer, ConsumerId},
     output::{Dispatched, MemberOutput, MemberProgress},
-    runs::ALL_OFFSETS,
     users::Users,
 };
 use crate::{cursor::Delivery, shard::ShardConfig};
@@ -212,7 +212,7 @@ impl Group {
     }
 
     /// Treats the records that a member holds at these offsets as if it had been lost with them.
-    pub(super) fn lose(&mut self, id: MemberId, offsets: Range<Offset>) {
+    pub(crate) fn lose(&mut self, id: MemberId, offsets: Range<Offset>) {
         let now = self.now();
         let held = self.runs.held_records();
         self.runs.update_held(offsets, |run, hold| {

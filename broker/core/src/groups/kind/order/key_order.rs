@@ -9,13 +9,13 @@ use core::{ops::Range, time::Duration};
 use bytes::Bytes;
 use felix_wire::{BeginJob, Frame, Isolation, JobTerms, MemberId, MemberOptions, Offset, StuckKey};
 
-use super::{
+use crate::Delivery;
+use crate::groups::{
     GroupRefusal,
     group::{Context, Group},
-    member::{Consumer, Member},
-    runs::{ALL_OFFSETS, Hold, Run, State},
+    ledger::runs::{ALL_OFFSETS, Hold, Run, State},
+    members::member::{Consumer, Member},
 };
-use crate::Delivery;
 
 /// The key behind which the most records of an ordered group wait in a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Group {
     }
 
     /// Agrees to the key order that members have asked for, at a moment when no round of theirs is under way.
-    pub(super) fn grant_key_order(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn grant_key_order(&mut self, context: &mut Context<'_>) {
         for member in self.members.values_mut() {
             if let Some(connection) = &mut member.connection
                 && connection.options.key_order
@@ -70,7 +70,7 @@ impl Group {
     }
 
     /// The member with key order that gets records now, if there is one.
-    pub(super) fn key_order_holder(&self) -> Option<MemberId> {
+    pub(crate) fn key_order_holder(&self) -> Option<MemberId> {
         if !self.is_ordered() || self.awaits_claims() || self.awaits_ancestors() {
             return None;
         }
@@ -89,7 +89,7 @@ impl Group {
     }
 
     /// The offset below which this member has got the unacknowledged records with key order.
-    pub(super) fn sent_to(&self, id: MemberId) -> Offset {
+    pub(crate) fn sent_to(&self, id: MemberId) -> Offset {
         if self.last_holder == Some(id) {
             self.sent_to
         } else {
@@ -97,7 +97,7 @@ impl Group {
         }
     }
 
-    pub(super) fn dispatch_with_key_order(&mut self, id: MemberId, context: &mut Context<'_>) {
+    pub(crate) fn dispatch_with_key_order(&mut self, id: MemberId, context: &mut Context<'_>) {
         let stable = context.stable_offset();
         while self.members.get(&id).is_some_and(Member::has_capacity)
             && let Some((range, run)) = self.unsent(self.sent_to(id), stable)
@@ -180,7 +180,7 @@ impl Group {
     }
 
     /// The member drops the records that it has not begun. Their delays go on in the shard.
-    pub(super) fn end_key_order(&mut self, id: MemberId) {
+    pub(crate) fn end_key_order(&mut self, id: MemberId) {
         if self.sent_to(id) == Offset::ZERO {
             return;
         }
@@ -218,7 +218,7 @@ impl Group {
         Ok(())
     }
 
-    pub(super) fn stuck_key(&self, tail: Offset) -> Option<StuckKeyReport> {
+    pub(crate) fn stuck_key(&self, tail: Offset) -> Option<StuckKeyReport> {
         let stuck = &self
             .members
             .get(&self.last_holder?)?
@@ -236,7 +236,7 @@ impl Group {
 
     /// The member has its own copies, and may keep them for days. So the group needs no batch of them that the log has, and the member
     /// has to join again if users have deleted some of them.
-    pub(super) fn tidy_sent_records(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn tidy_sent_records(&mut self, context: &mut Context<'_>) {
         let deleted = core::mem::replace(&mut self.deleted_below, context.deleted_below)
             ..context.deleted_below.min(self.sent_to);
         if self.has_log() {

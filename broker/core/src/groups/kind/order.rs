@@ -1,20 +1,24 @@
 //! Keeps the order of an ordered group when acks come late: whenever a record is handled again, so are all after it. In a shard
 //! that a growth has added, the group also waits for the older records of its keys.
 
+pub(crate) mod assignment;
+pub(crate) mod handover;
+pub(crate) mod key_order;
+
 use alloc::vec::Vec;
 
 use felix_wire::{MemberId, ShardId};
 
-use super::{
+use crate::groups::{
     Consumer, GroupRefusal,
     group::Group,
-    member::Member,
-    runs::{ALL_OFFSETS, Run, State},
+    ledger::runs::{ALL_OFFSETS, Run, State},
+    members::member::Member,
 };
 
 /// Whether a group waits for the ancestors of its shard. Only the end of the wait is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum AncestorWait {
+pub(crate) enum AncestorWait {
     NotBegun,
     /// It has reached the cuts of all ancestors before this one.
     Waiting(ShardId),
@@ -44,11 +48,11 @@ impl Group {
         Ok(())
     }
 
-    pub(super) fn awaits_ancestors(&self) -> bool {
+    pub(crate) fn awaits_ancestors(&self) -> bool {
         self.awaited_ancestor().is_some()
     }
 
-    pub(super) const fn awaited_ancestor(&self) -> Option<ShardId> {
+    pub(crate) const fn awaited_ancestor(&self) -> Option<ShardId> {
         match self.ancestor_wait {
             AncestorWait::Waiting(shard) => Some(shard),
             AncestorWait::NotBegun | AncestorWait::Over => None,
@@ -57,12 +61,12 @@ impl Group {
 
     /// Whether the member's acks count only for the records that it holds, because another member has got records since. That one
     /// may have handled an older record after this member's.
-    pub(super) fn is_superseded(&self, member: MemberId) -> bool {
+    pub(crate) fn is_superseded(&self, member: MemberId) -> bool {
         self.last_holder.is_some_and(|holder| holder != member)
     }
 
     /// Has to be called before records are dispatched as `run`.
-    pub(super) fn keep_order(&mut self, run: Run) {
+    pub(crate) fn keep_order(&mut self, run: Run) {
         let State::Held(hold) = run.state else {
             return;
         };

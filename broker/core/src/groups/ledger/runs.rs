@@ -5,12 +5,12 @@ use core::{ops::Range, time::Duration};
 
 use felix_wire::{MemberId, Offset};
 
-use super::changes::Changes;
+use crate::groups::ledger::changes::Changes;
 
-pub(super) const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset(u64::MAX);
+pub(crate) const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset(u64::MAX);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(crate) enum State {
     /// The records wait for a member.
     Ready,
     /// They have failed, or their requester is paused. They become ready at this time.
@@ -24,20 +24,20 @@ pub(super) enum State {
 
 /// How a member holds records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Hold {
-    pub(super) member: MemberId,
+pub(crate) struct Hold {
+    pub(crate) member: MemberId,
     /// The member has fetched the record in isolation, so its loss counts as a failure of the record.
-    pub(super) is_alone: bool,
+    pub(crate) is_alone: bool,
     /// The member has joined again, and has not claimed the records yet.
-    pub(super) is_unclaimed: bool,
+    pub(crate) is_unclaimed: bool,
     /// A member with key order has not begun these isolated records, so its loss does not count for them.
-    pub(super) is_unannounced: bool,
+    pub(crate) is_unannounced: bool,
     /// See [`Self::retries_at`]. A `Duration` would make each run larger.
     retries_at_ms: u64,
 }
 
 impl Hold {
-    pub(super) const fn of(member: MemberId) -> Self {
+    pub(crate) const fn of(member: MemberId) -> Self {
         Self {
             member,
             is_alone: false,
@@ -47,7 +47,7 @@ impl Hold {
         }
     }
 
-    pub(super) fn delayed_until(self, until: Duration) -> Self {
+    pub(crate) fn delayed_until(self, until: Duration) -> Self {
         Self {
             retries_at_ms: u64::try_from(until.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
             ..self
@@ -55,35 +55,35 @@ impl Hold {
     }
 
     /// When the delay ends of failed records that a member with key order holds.
-    pub(super) const fn retries_at(self) -> Duration {
+    pub(crate) const fn retries_at(self) -> Duration {
         Duration::from_millis(self.retries_at_ms)
     }
 }
 
 /// The state that the records of a run share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Run {
-    pub(super) state: State,
-    pub(super) failures: u32,
+pub(crate) struct Run {
+    pub(crate) state: State,
+    pub(crate) failures: u32,
     /// How many members were lost while they held the records, since the last nack.
-    pub(super) losses: u8,
+    pub(crate) losses: u8,
     /// The records were acknowledged once, and handed back.
-    pub(super) is_redriven: bool,
+    pub(crate) is_redriven: bool,
 }
 
 impl Run {
-    pub(super) const NEW: Self = Self {
+    pub(crate) const NEW: Self = Self {
         state: State::Ready,
         failures: 0,
         losses: 0,
         is_redriven: false,
     };
 
-    pub(super) const fn with(self, state: State) -> Self {
+    pub(crate) const fn with(self, state: State) -> Self {
         Self { state, ..self }
     }
 
-    pub(super) const fn held_by(self, member: MemberId, is_alone: bool) -> Self {
+    pub(crate) const fn held_by(self, member: MemberId, is_alone: bool) -> Self {
         self.with(State::Held(Hold {
             is_alone,
             ..Hold::of(member)
@@ -91,7 +91,7 @@ impl Run {
     }
 
     /// The hold of `member`, if that member holds the run.
-    pub(super) fn hold_of(self, member: MemberId) -> Option<Hold> {
+    pub(crate) fn hold_of(self, member: MemberId) -> Option<Hold> {
         match self.state {
             State::Held(hold) if hold.member == member => Some(hold),
             State::Held(_) | State::Ready | State::Delayed(_) | State::Postponed(_) | State::Due => None,
@@ -99,15 +99,15 @@ impl Run {
     }
 
     /// Whether the records only wait for a member.
-    pub(super) const fn is_available(self) -> bool {
+    pub(crate) const fn is_available(self) -> bool {
         matches!(self.state, State::Ready | State::Due)
     }
 
-    pub(super) const fn is_held(self) -> bool {
+    pub(crate) const fn is_held(self) -> bool {
         matches!(self.state, State::Held(_))
     }
 
-    pub(super) const fn attempt(self) -> u32 {
+    pub(crate) const fn attempt(self) -> u32 {
         self.failures.saturating_add(1)
     }
 }
@@ -120,7 +120,7 @@ struct Index {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Runs {
+pub(crate) struct Runs {
     /// By their first offset, with their end. They do not overlap, and equal neighbours are merged.
     runs: BTreeMap<Offset, (Offset, Run)>,
     ready: Index,
@@ -134,72 +134,72 @@ pub(super) struct Runs {
     records: u64,
     held: u64,
     redriven: u64,
-    pub(super) changes: Changes,
+    pub(crate) changes: Changes,
 }
 
 impl Runs {
     /// The number of runs that are neither postponed nor due.
-    pub(super) fn active_runs(&self) -> usize {
+    pub(crate) fn active_runs(&self) -> usize {
         self.runs.len() - self.postponed.len() - self.due.starts.len()
     }
 
-    pub(super) const fn records(&self) -> u64 {
+    pub(crate) const fn records(&self) -> u64 {
         self.records
     }
 
     /// The records that are neither postponed nor due.
-    pub(super) const fn active_records(&self) -> u64 {
+    pub(crate) const fn active_records(&self) -> u64 {
         self.records - self.postponed_records()
     }
 
     /// The records that are held, delayed or isolated.
-    pub(super) const fn records_in_progress(&self) -> u64 {
+    pub(crate) const fn records_in_progress(&self) -> u64 {
         self.active_records() - self.ready.records
     }
 
     /// The records that are postponed or due.
-    pub(super) const fn postponed_records(&self) -> u64 {
+    pub(crate) const fn postponed_records(&self) -> u64 {
         self.later + self.due.records
     }
 
     /// The records whose time has not come.
-    pub(super) const fn later_records(&self) -> u64 {
+    pub(crate) const fn later_records(&self) -> u64 {
         self.later
     }
 
-    pub(super) const fn due_records(&self) -> u64 {
+    pub(crate) const fn due_records(&self) -> u64 {
         self.due.records
     }
 
-    pub(super) const fn has_redriven(&self) -> bool {
+    pub(crate) const fn has_redriven(&self) -> bool {
         self.redriven > 0
     }
 
-    pub(super) const fn held_records(&self) -> u64 {
+    pub(crate) const fn held_records(&self) -> u64 {
         self.held
     }
 
     /// The records that are ready and not isolated.
-    pub(super) const fn ready_records(&self) -> u64 {
+    pub(crate) const fn ready_records(&self) -> u64 {
         self.ready.records
     }
 
     /// The records that are ready and isolated.
-    pub(super) const fn isolated_records(&self) -> u64 {
+    pub(crate) const fn isolated_records(&self) -> u64 {
         self.isolated.records
     }
 
     /// The first run that is ready and not isolated, or else the first that is due.
-    pub(super) fn first_available(&self) -> Option<(Range<Offset>, Run)> {
+    pub(crate) fn first_available(&self) -> Option<(Range<Offset>, Run)> {
         self.first_from(*self.ready.starts.first().or_else(|| self.due.starts.first())?)
     }
 
-    pub(super) fn first_isolated(&self) -> Option<(Range<Offset>, Run)> {
+    pub(crate) fn first_isolated(&self) -> Option<(Range<Offset>, Run)> {
         self.first_from(*self.isolated.starts.first()?)
     }
 
     /// The first run that ends after `offset`.
-    pub(super) fn first_from(&self, offset: Offset) -> Option<(Range<Offset>, Run)> {
+    pub(crate) fn first_from(&self, offset: Offset) -> Option<(Range<Offset>, Run)> {
         let containing = self.runs.range(..=offset).next_back();
         let containing = containing.filter(|(_, (to, _))| *to > offset);
         let (&from, &(to, run)) = containing.or_else(|| self.runs.range(offset..).next())?;
@@ -207,7 +207,7 @@ impl Runs {
     }
 
     /// The parts of the runs that lie in `range`.
-    pub(super) fn within(&self, range: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, Run)> {
+    pub(crate) fn within(&self, range: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, Run)> {
         let first = self
             .first_from(range.start)
             .map_or(range.end, |(run, _)| run.start);
@@ -219,7 +219,7 @@ impl Runs {
     }
 
     /// Adds offsets that are in no run.
-    pub(super) fn insert(&mut self, mut range: Range<Offset>, run: Run) {
+    pub(crate) fn insert(&mut self, mut range: Range<Offset>, run: Run) {
         if range.is_empty() {
             return;
         }
@@ -253,7 +253,7 @@ impl Runs {
     }
 
     /// Changes the runs in `range`, and splits them at its ends. `None` removes a run. Returns whether anything has changed.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         range: Range<Offset>,
         mut change: impl FnMut(Run) -> Option<Run>,
@@ -283,7 +283,7 @@ impl Runs {
     }
 
     /// Changes the held runs in `range`. It passes other runs much faster than [`Self::update`], and most may be postponed.
-    pub(super) fn update_held(&mut self, range: Range<Offset>, change: impl Fn(Run, Hold) -> Run) {
+    pub(crate) fn update_held(&mut self, range: Range<Offset>, change: impl Fn(Run, Hold) -> Run) {
         let mut at = range.start;
         let with_hold = |(part, run): (Range<Offset>, Run)| match run.state {
             State::Held(hold) => Some((part, hold)),
@@ -299,7 +299,7 @@ impl Runs {
     }
 
     /// Makes the postponed runs due whose time has come. Returns the time until the next one.
-    pub(super) fn end_postponements(&mut self, wall: Duration) -> Duration {
+    pub(crate) fn end_postponements(&mut self, wall: Duration) -> Duration {
         while let Some(&(until, from)) = self.postponed.first() {
             if until > wall {
                 return until - wall;
@@ -313,7 +313,7 @@ impl Runs {
     }
 
     /// Makes the runs ready whose delay has passed. Returns when the next delay ends.
-    pub(super) fn end_delays(&mut self, now: Duration) -> Duration {
+    pub(crate) fn end_delays(&mut self, now: Duration) -> Duration {
         while let Some(&(until, from)) = self.delayed.first()
             && let Some((range, _)) = self.first_from(from)
         {

@@ -6,12 +6,12 @@ use felix_wire::{
     Frame, GroupKind, Incarnation, JoinGroup, MemberCredit, MemberId, Offset, ShardId, SlowPolicy,
 };
 
-use super::{
+use crate::groups::{
     GroupRefusal, MAX_MEMBERS,
     group::{Context, Group},
-    member::{Claims, Connection, Consumer, ConsumerId, Member},
-    runs::{ALL_OFFSETS, Hold, Run, State},
-    unconfirmed_gap::FormerIncarnationGap,
+    ledger::runs::{ALL_OFFSETS, Hold, Run, State},
+    members::member::{Claims, Connection, Consumer, ConsumerId, Member},
+    members::unconfirmed_gap::FormerIncarnationGap,
 };
 use crate::{cursor::CursorId, shard::ShardConfig};
 
@@ -134,7 +134,7 @@ impl Group {
     }
 
     /// Fails unless this is the member's current QUIC stream.
-    pub(super) fn connection(&mut self, consumer: &Consumer) -> Result<&mut Connection, GroupRefusal> {
+    pub(crate) fn connection(&mut self, consumer: &Consumer) -> Result<&mut Connection, GroupRefusal> {
         if consumer.generation != self.config.generation {
             return Err(GroupRefusal::Unknown);
         }
@@ -152,7 +152,7 @@ impl Group {
         Ok(())
     }
 
-    pub(super) fn renew_session(&mut self, id: MemberId) {
+    pub(crate) fn renew_session(&mut self, id: MemberId) {
         let now = self.now();
         let member = self.members.get_mut(&id);
         if let Some(member) = member.filter(|member| !member.is_leaving && !member.is_hosted) {
@@ -230,7 +230,7 @@ impl Group {
     }
 
     /// Removes the members whose sessions have expired, and counts a loss for their records.
-    pub(super) fn expire_sessions(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn expire_sessions(&mut self, context: &mut Context<'_>) {
         let now = self.now();
         let expired = self.members.iter().filter(|(_, member)| member.expires_at <= now);
         let expired = Vec::from_iter(expired.map(|(id, _)| *id));
@@ -258,7 +258,7 @@ impl Group {
     }
 
     /// Ends the member's QUIC stream, if it has one. Its task is woken to find that out.
-    pub(super) fn close_connection(&mut self, id: MemberId, context: &mut Context<'_>) {
+    pub(crate) fn close_connection(&mut self, id: MemberId, context: &mut Context<'_>) {
         self.recall_unsent(id);
         let Some(member) = self.members.get_mut(&id) else {
             return;
@@ -275,7 +275,7 @@ impl Group {
     }
 
     /// Releases the records and gaps that were dispatched to the member, but not yet written to it.
-    pub(super) fn recall_unsent(&mut self, id: MemberId) {
+    pub(crate) fn recall_unsent(&mut self, id: MemberId) {
         self.end_key_order(id);
         self.handover.told.take_if(|told| *told == id);
         let Some(connection) = self
@@ -305,7 +305,7 @@ impl Group {
     }
 
     /// Makes the records in `range` ready that the member holds in a way that `applies` accepts.
-    pub(super) fn release(&mut self, id: MemberId, range: Range<Offset>, applies: impl Fn(&Hold) -> bool) {
+    pub(crate) fn release(&mut self, id: MemberId, range: Range<Offset>, applies: impl Fn(&Hold) -> bool) {
         self.runs.update_held(range, |run, hold| {
             let is_released = hold.member == id && applies(&hold);
             if is_released { run.with(State::Ready) } else { run }

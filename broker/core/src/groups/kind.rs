@@ -1,0 +1,5 @@
+//! The kinds of delivery.
+
+pub(crate) mod order;
+pub(crate) mod requests;
+pub(crate) mod shared;
