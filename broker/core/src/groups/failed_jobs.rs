@@ -6,9 +6,8 @@ use felix_wire::{Offset, SubscriptionName};
 
 use super::{
     Groups, StuckKeyReport,
-    group::Group,
-    ledger::runs::{ALL_OFFSETS, Run, State},
-    members::member::Member,
+    ledger::{ALL_OFFSETS, Run, State},
+    queue::Queue,
 };
 
 /// Consecutive unfinished jobs of an ordered group that have failed equally often.
@@ -33,18 +32,21 @@ pub struct FailedJobs<'a> {
 impl Groups {
     /// The failed jobs of the groups that have key order or may have it, also while no member is connected. `tail` is the shard's.
     pub fn failed_jobs(&self, tail: Offset, now: Duration) -> impl Iterator<Item = FailedJobs<'_>> {
-        let groups = self
-            .groups
-            .iter()
-            .filter(|(_, group)| group.has_key_order() || (group.is_ordered() && group.awaits_claims()));
-        groups.flat_map(move |(name, group)| {
-            let stuck = group.stuck_key(tail);
-            let awaits_members = !group.has_key_order();
-            let failed = group.runs.within(ALL_OFFSETS).filter(|(_, run)| run.failures > 0);
+        let groups = self.groups.iter().filter_map(move |(name, group)| {
+            let (order, queue) = (group.order()?, group.queue());
+            let awaits_members = !order.has_key_order(queue);
+            let may_have_key_order = !awaits_members || queue.members.await_claims();
+            may_have_key_order.then(|| (name, queue, order.stuck_key(queue, tail), awaits_members))
+        });
+        groups.flat_map(move |(name, queue, stuck, awaits_members)| {
+            let failed = queue
+                .runs()
+                .within(ALL_OFFSETS)
+                .filter(|(_, run)| run.failures > 0);
             failed.map(move |(offsets, run)| FailedJobs {
                 group: name,
                 failures: run.failures,
-                delay: group.retry_delay(run, now),
+                delay: retry_delay(queue, run, now),
                 overdue: overdue(run, now),
                 reported: stuck.clone().filter(|key| offsets.contains(&key.offset)),
                 offsets,
@@ -63,22 +65,16 @@ fn overdue(run: Run, now: Duration) -> Duration {
     }
 }
 
-impl Group {
-    fn has_key_order(&self) -> bool {
-        self.last_holder_had_key_order || self.members.values().any(Member::has_key_order)
-    }
-
-    fn retry_delay(&self, run: Run, now: Duration) -> Duration {
-        // The delays of a recovered group end at wall times.
-        let now = if self.is_recovered() {
-            self.storage.time
-        } else {
-            now
-        };
-        match run.state {
-            State::Delayed(until) => until.saturating_sub(now),
-            State::Held(hold) => hold.retries_at().saturating_sub(now),
-            State::Ready | State::Postponed(_) | State::Due => Duration::ZERO,
-        }
+fn retry_delay(queue: &Queue, run: Run, now: Duration) -> Duration {
+    // The delays of a recovered group end at wall times.
+    let now = if queue.timer.is_recovered() {
+        queue.ledger.storage().time()
+    } else {
+        now
+    };
+    match run.state {
+        State::Delayed(until) => until.saturating_sub(now),
+        State::Held(hold) => hold.retries_at().saturating_sub(now),
+        State::Ready | State::Postponed(_) | State::Due => Duration::ZERO,
     }
 }

@@ -71,11 +71,19 @@ pub struct MemberOutput {
     pub is_at_postponed_limit: bool,
     /// The transaction that keeps the group from getting new records.
     pub awaited: Option<AwaitedTransaction>,
+    pub(super) frames: Frames,
+}
+
+/// The frames of a poll, before their records are cut.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Frames {
     pub(crate) backlog: u32,
     pub(crate) now: Duration,
     pub(crate) assignment: Option<Assignment>,
     pub(crate) notices: Vec<Frame>,
-    pub(crate) gaps: [Option<Gap>; 2],
+    /// A gap that no member has confirmed.
+    pub(crate) opening_gap: Option<Gap>,
+    pub(crate) gap: Option<Gap>,
     pub(crate) jobs: Vec<Dispatched>,
     /// The response to a `fetch isolated`.
     pub(crate) fetched: Option<Vec<Dispatched>>,
@@ -85,23 +93,27 @@ pub struct MemberOutput {
 impl MemberOutput {
     /// Whether there is no frame to write.
     pub fn is_empty(&self) -> bool {
-        self.assignment.is_none()
-            && self.notices.is_empty()
-            && self.gaps == [None, None]
-            && self.jobs.is_empty()
-            && self.fetched.is_none()
-            && self.status.is_none()
+        let frames = &self.frames;
+        frames.assignment.is_none()
+            && frames.notices.is_empty()
+            && frames.opening_gap.is_none()
+            && frames.gap.is_none()
+            && frames.jobs.is_empty()
+            && frames.fetched.is_none()
+            && frames.status.is_none()
     }
 
     /// The bytes of the whole batches that this keeps in memory.
     pub fn batch_bytes(&self) -> u64 {
-        let jobs = self.jobs.iter().chain(self.fetched.iter().flatten());
+        let frames = &self.frames;
+        let jobs = frames.jobs.iter().chain(frames.fetched.iter().flatten());
         jobs.map(|jobs| jobs.batch.len() as u64).sum()
     }
 
     /// The batches that the caller has to replace by their plain forms, because members get only those.
     pub fn compressed_batches(&mut self) -> impl Iterator<Item = &mut Batch> {
-        let jobs = self.jobs.iter_mut().chain(self.fetched.iter_mut().flatten());
+        let frames = &mut self.frames;
+        let jobs = frames.jobs.iter_mut().chain(frames.fetched.iter_mut().flatten());
         jobs.map(|jobs| &mut jobs.batch)
             .filter(|batch| batch.is_compressed())
     }
@@ -111,21 +123,22 @@ impl MemberOutput {
     /// # Panics
     /// If there are [`Self::compressed_batches`].
     pub fn into_frames(self) -> impl Iterator<Item = Frame> {
-        let now = self.now;
+        let frames = self.frames;
+        let now = frames.now;
         let frame = |isolated, batches| {
             Frame::Jobs(Jobs {
                 isolated,
-                backlog: self.backlog,
+                backlog: frames.backlog,
                 batches,
             })
         };
-        let jobs = (!self.jobs.is_empty()).then(|| frame(false, cut(self.jobs, now)));
-        let fetched = self.fetched.map(|fetched| frame(true, cut(fetched, now)));
-        let [opening_gap, gap] = self.gaps.map(|gap| gap.map(Frame::Gap));
-        let assignment = self.assignment.map(Frame::Assignment);
-        let status = self.status.map(Frame::GroupStatus);
+        let jobs = (!frames.jobs.is_empty()).then(|| frame(false, cut(frames.jobs, now)));
+        let fetched = frames.fetched.map(|fetched| frame(true, cut(fetched, now)));
+        let [opening_gap, gap] = [frames.opening_gap, frames.gap].map(|gap| gap.map(Frame::Gap));
+        let assignment = frames.assignment.map(Frame::Assignment);
+        let status = frames.status.map(Frame::GroupStatus);
         let rest = [opening_gap, gap, jobs, fetched, status].into_iter().flatten();
-        assignment.into_iter().chain(self.notices).chain(rest)
+        assignment.into_iter().chain(frames.notices).chain(rest)
     }
 }
 

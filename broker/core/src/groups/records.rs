@@ -3,28 +3,27 @@
 //! A group of a memory stream reads new batches through an ordinary cursor, so the slow-subscriber policies apply to what it has not
 //! dispatched yet. A group of a stream with a log reads the ring, and otherwise has a member's task read the log.
 
-pub(crate) mod failed_records;
-pub(crate) mod stall;
+mod failed_records;
+mod missed;
+mod stall;
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{ops::Range, slice, time::Duration};
 
-use felix_wire::Offset;
+use felix_wire::{Gap, Offset, SlowPolicy, SubscriptionName};
 
-use super::{
-    group::Context,
-    ledger::runs::Runs,
-    ledger::schedule::Schedule,
-    members::member::ConsumerId,
-    records::failed_records::{FailedRecords, PartlyFailedBatch},
-    records::stall::{Stall, StallLimit},
-};
+use super::{consumer::ConsumerId, context::Context, ledger::Ledger};
 use crate::{
     attach::not_kept,
     cursor::{CursorId, Delivery},
     cursors::dropped_in,
     ring::cost,
 };
+pub use failed_records::{FailedRecords, PartlyFailedBatch};
+pub use missed::Missed;
+use missed::MissedCounts;
+use stall::Stall;
+pub use stall::StallLimit;
 
 /// Maximum plain bytes of the partly failed batches that are taken at a time. The shard is locked while plain ones are cut, and the
 /// compressed ones of other groups wait.
@@ -50,12 +49,13 @@ pub(crate) struct Records {
     /// On a memory stream while the group has members: its cursor, and the first offset that this has not returned.
     cursor: Option<(CursorId, Offset)>,
     /// The offset at which dispatch waits for a read of the log.
-    pub(crate) wanted: Option<Offset>,
+    wanted: Option<Offset>,
     /// The member's task that is reading it.
     reader: Option<ConsumerId>,
     stall: Stall,
     /// The records that its cursors have dropped, without a gap that the present one has not returned yet.
     dropped: u64,
+    missed: MissedCounts,
 }
 
 impl Records {
@@ -72,20 +72,40 @@ impl Records {
     }
 
     /// All records that its cursors have dropped.
-    pub(crate) fn dropped(&self, context: &Context<'_>) -> u64 {
+    fn dropped(&self, context: &Context<'_>) -> u64 {
         let pending = self
             .cursor
             .and_then(|(cursor, _)| context.cursors.pending_gap(cursor, context.history));
         self.dropped + pending.map_or(0, dropped_in)
     }
 
+    /// A member gets this gap.
+    pub(crate) fn count_gap(&mut self, gap: Gap) {
+        self.missed.add(gap);
+    }
+
+    /// Adds what the group has missed since the last call to `out`. `policy` is that of its cursors.
+    pub(crate) fn take_missed(
+        &mut self,
+        name: &SubscriptionName,
+        policy: Option<SlowPolicy>,
+        context: &Context<'_>,
+        out: &mut Vec<Missed>,
+    ) {
+        let dropped = self.dropped(context);
+        self.missed.take(name, policy, dropped, out);
+    }
+
     /// Drops the cursor and all that is kept.
     pub(crate) fn detach(&mut self, context: &mut Context<'_>) {
-        let dropped = self.dropped(context);
-        if let Some((cursor, _)) = core::mem::take(self).cursor {
+        let left = Self {
+            dropped: self.dropped(context),
+            missed: self.missed,
+            ..Self::default()
+        };
+        if let Some((cursor, _)) = core::mem::replace(self, left).cursor {
             context.has_unblocked |= context.cursors.detach(cursor, context.history);
         }
-        self.dropped = dropped;
     }
 
     /// Whether a group with the policy `block` has held memory for too long. `limit` is `None` unless publishers wait for memory.
@@ -169,6 +189,19 @@ impl Records {
         }
     }
 
+    pub(crate) const fn request_read(&mut self, from: Offset) {
+        self.wanted = Some(from);
+    }
+
+    /// Each dispatch decides anew what it needs from the log.
+    pub(crate) const fn withdraw_read(&mut self) {
+        self.wanted = None;
+    }
+
+    pub(crate) const fn awaits_read(&self) -> bool {
+        self.wanted.is_some()
+    }
+
     pub(crate) const fn is_being_read(&self) -> bool {
         self.reader.is_some()
     }
@@ -237,8 +270,8 @@ impl Records {
     }
 
     /// Copies failed records out of their plain batches.
-    pub(crate) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset, sent_to: Offset) {
-        for whole in self.take_partly_failed(false, runs, schedule, next, sent_to) {
+    pub(crate) fn compact(&mut self, ledger: &Ledger, sent_to: Offset) {
+        for whole in self.take_partly_failed(false, ledger, sent_to) {
             if let Ok(plain) = whole.batch().to_plain()
                 && let Some(failed) = whole.cut(plain)
             {
@@ -252,11 +285,10 @@ impl Records {
     pub(crate) fn take_partly_failed(
         &mut self,
         compressed: bool,
-        runs: &Runs,
-        schedule: &Schedule,
-        next: Offset,
+        ledger: &Ledger,
         sent_to: Offset,
     ) -> Vec<PartlyFailedBatch> {
+        let runs = ledger.runs();
         let mut batches = Vec::new();
         if runs.records() == runs.held_records() && sent_to == Offset::ZERO {
             return batches;
@@ -267,14 +299,14 @@ impl Records {
             let Delivery::Batch { batch, .. } = &kept.delivery else {
                 continue;
             };
-            if batch.is_compressed() != compressed || to > next {
+            if batch.is_compressed() != compressed || to > ledger.next() {
                 continue;
             }
             let failed = || runs.within(from..to).map(|(part, _)| part);
             let records: u64 = failed().map(|part| part.start.distance_to(part.end)).sum();
             if !(1..=kept.records / 2).contains(&records)
                 || runs.within(from.max(sent_to)..to).any(|(_, run)| run.is_held())
-                || schedule.overlaps(from..to)
+                || ledger.schedule().overlaps(from..to)
             {
                 continue;
             }

@@ -13,15 +13,13 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Buf, BufMut};
-use felix_wire::{Batch, MemberId, Nanos, Offset, SubscriptionName};
+use felix_wire::{Batch, Nanos, Offset, SubscriptionName};
 
 use super::{
     Groups, Users,
-    allowance::Pacing,
     clocks::{Clocks, since_1970},
-    group::{Context, Group},
-    ledger::changes::Changes,
-    ledger::runs::ALL_OFFSETS,
+    group::Group,
+    queue::Queue,
 };
 use crate::{
     control::ControlState,
@@ -29,7 +27,7 @@ use crate::{
     summary::{GROUPS_1, GROUPS_2, write_section},
 };
 pub use backup::{JobRun, ScheduledJobs, UnfinishedJobs};
-use entry::Entry;
+use entry::{Entry, wall_time};
 
 /// A control batch takes no further group once it has this many bytes. The others stay due for the next one.
 pub const GROUPS_SPLIT_BYTES: usize = 256 << 10;
@@ -74,217 +72,87 @@ impl Format {
     }
 }
 
-/// Where the log has a group.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Storage {
-    /// The next control batch has to contain the group.
-    pub(crate) is_due: bool,
-    pub(crate) pacing: Pacing,
-    /// The wall time of the last entry that recovery has applied.
-    pub(crate) time: Duration,
-    /// The offset after the last control batch that contains the group; 0 if there is none.
-    written_to: Offset,
-    /// Like `written_to`, but a summary has it only together with a schedule.
-    last_entry_to: Offset,
-    /// The same for its last whole entry, which retention has to keep.
-    whole_to: Offset,
-    /// The same for the whole entry that recovery would use while that one is not synced.
-    fallback: Offset,
-    /// This leader has written the whole state, and has tracked the changes since. So no delta builds on another leader's entry, which
-    /// may have format 1.
-    has_base: bool,
-    /// How often acks were taken back.
-    resets: u64,
-    /// The members as the log has them, while there is a base.
-    members: Vec<(MemberId, u32)>,
-    /// Members wait for a control batch to be synced.
-    is_awaited: bool,
+/// The bytes of a group's next entry, at the wall time `time`.
+pub(super) fn next_entry(queue: &Queue, clocks: Clocks, time: Duration) -> Vec<u8> {
+    format_2::encode(&Entry::next(queue, clocks, time))
 }
 
-impl Storage {
-    /// Acknowledged offsets have become unacknowledged, so the former entries no longer count.
-    pub(crate) const fn reset(&mut self) {
-        self.resets = self.resets.wrapping_add(1);
-        self.write_whole();
-    }
-
-    pub(crate) const fn write_whole(&mut self) {
-        self.is_due = true;
-        self.has_base = false;
-    }
-
-    fn relies_on(&self, tail: Offset) -> Offset {
-        if self.whole_to <= tail {
-            self.whole_to
-        } else {
-            self.fallback
-        }
-    }
-
-    fn truncate(&mut self, end: Offset) {
-        if self.written_to > end {
-            self.write_whole();
-            self.written_to = end;
-            self.whole_to = self.relies_on(end);
-        }
-    }
+/// A control batch that ends at `end` has an entry of the group.
+fn mark_written(queue: &mut Queue, is_whole: bool, end: Offset, tail: Offset) {
+    queue.ledger.storage_mut().mark_written(is_whole, end, tail);
+    queue.members.mark_written(end);
 }
 
-impl Group {
-    /// Whether no crash can undo any change.
-    pub(crate) fn is_stored(&self, tail: Offset) -> bool {
-        !self.has_log() || (!self.storage.is_due && self.storage.written_to <= tail)
-    }
-
-    /// The bytes of the next entry, at the wall time `time`.
-    pub(crate) fn entry(&self, clocks: Clocks, time: Duration) -> Vec<u8> {
-        format_2::encode(&if self.storage.has_base {
-            self.delta(clocks, time)
-        } else {
-            self.whole_entry(ALL_OFFSETS.end, clocks, time)
-        })
-    }
-
-    /// The wall time of its latest operation, or of its last entry if it has had none since recovery.
-    fn wall_time(&self, clocks: Clocks) -> Duration {
-        if self.is_recovered() {
-            self.storage.time
-        } else {
-            clocks.wall_at(self.now())
-        }
-    }
-
-    /// What [`Self::entry`] has returned is in the log, and the changes count from there.
-    fn begin_changes(&mut self, is_whole: bool) {
-        let has_all = is_whole || self.writes_failures();
-        let mut failed = core::mem::take(&mut self.runs.changes.failed);
-        failed.retain(|range| !has_all && self.runs.within(range).next().is_some());
-        self.runs.changes = Changes {
-            tracked_below: self.next,
-            failed,
-            ..Changes::default()
-        };
-        self.schedule.begin_changes(self.next);
-        self.end_turn();
-        self.storage.members = self.members_to_store().collect();
-        self.storage.has_base = true;
-    }
-
-    /// A control batch that ends at `end` has an entry of the group.
-    fn mark_written(&mut self, is_whole: bool, end: Offset, tail: Offset) {
-        let storage = &mut self.storage;
-        if is_whole {
-            storage.fallback = storage.relies_on(tail);
-            storage.whole_to = end;
-        }
-        storage.is_due = false;
-        storage.written_to = end;
-        storage.is_awaited = true;
-        storage.last_entry_to = end;
-        for member in self.members.values_mut() {
-            if let Some(connection) = &mut member.connection {
-                // The member keeps waiting for an earlier batch that is not synced yet. If it always waited for the newest one, a
-                // slow disk would never confirm anything.
-                let changes = connection.settles + u64::from(member.is_leaving);
-                connection.in_write.get_or_insert((end, changes));
+/// Applies the value of a control record in `batch`.
+fn apply_record(table: &mut Groups, format: Format, mut value: &[u8], batch: &Batch, tail: Offset) {
+    let end = batch.next_offset();
+    table.deleted = table.deleted.max(value.try_get_u64_le().unwrap_or(0));
+    table.written_to = end;
+    while let Some((name, state)) = take_entry(&mut value) {
+        if table.is_live {
+            table.tombstones.retain(|deleted| *deleted != name);
+            if let Some(queue) = table.groups.get_mut(&name).map(Group::queue_mut) {
+                let is_whole = !queue.ledger.storage().has_base();
+                if !queue.timer.is_recovered() {
+                    queue.ledger.begin_changes();
+                    queue.members.begin_changes();
+                }
+                mark_written(queue, is_whole, end, tail);
             }
-        }
-    }
-
-    /// Wakes the members whose changes the log has synced.
-    pub(crate) fn confirm_stored(&mut self, context: &mut Context<'_>) {
-        if !self.storage.is_awaited {
-            return;
-        }
-        let tail = context.tail();
-        self.storage.is_awaited = self.storage.written_to > tail;
-        let is_stored = self.is_stored(tail);
-        for member in self.members.values_mut() {
-            let Some(connection) = &mut member.connection else {
+        } else if state.is_empty() {
+            table.groups.remove(&name);
+        } else if let Some(entry) = format.decode(state, since_1970(batch.append_time())) {
+            if table
+                .groups
+                .get(&name)
+                .is_some_and(|group| entry.is_included_in(group))
+            {
                 continue;
-            };
-            let synced = connection.in_write.take_if(|(end, _)| *end <= tail);
-            let stored = if is_stored {
-                connection.settles + u64::from(member.is_leaving)
-            } else {
-                synced.map_or(0, |(_, changes)| changes)
-            };
-            if stored > connection.stored {
-                connection.stored = stored;
-                member.wake(context);
             }
-        }
-    }
-}
-
-impl Groups {
-    /// Applies the value of a control record in `batch`.
-    fn apply_record(&mut self, format: Format, mut value: &[u8], batch: &Batch, tail: Offset) {
-        let end = batch.next_offset();
-        self.deleted = self.deleted.max(value.try_get_u64_le().unwrap_or(0));
-        self.written_to = end;
-        while let Some((name, state)) = take_entry(&mut value) {
-            if self.is_live {
-                self.tombstones.retain(|deleted| *deleted != name);
-                if let Some(group) = self.groups.get_mut(&name) {
-                    let is_whole = !group.storage.has_base;
-                    if !group.is_recovered() {
-                        group.begin_changes(is_whole);
-                    }
-                    group.mark_written(is_whole, end, tail);
-                }
-            } else if state.is_empty() {
-                self.groups.remove(&name);
-            } else if let Some(entry) = format.decode(state, since_1970(batch.append_time())) {
-                if self.groups.get(&name).is_some_and(|group| group.includes(&entry)) {
-                    continue;
-                }
-                let is_whole = entry.is_whole;
-                let mut group = Group::with_entry(self.groups.remove(&name), entry);
-                group.mark_written(is_whole, end, tail);
-                self.groups.insert(name, group);
-            }
-        }
-    }
-
-    fn encode_summary(&self, tail: Offset, out: &mut Vec<u8>) {
-        out.put_u8(LOG_HAS_FORMAT_2);
-        out.put_u64_le(self.deleted);
-        for (name, group) in &self.groups {
-            let storage = &group.storage;
-            let time = group.wall_time(self.clocks);
-            put_entry(
-                out,
-                name,
-                &format_2::encode(&group.whole_entry(tail, self.clocks, time)),
-            );
-            out.put_u64_le(storage.relies_on(tail).0);
-            out.put_u8((storage.is_due || storage.written_to > tail).into());
-        }
-    }
-
-    fn decode_summary(format: Format, mut bytes: &[u8]) -> Option<Self> {
-        let log_has_format_2 = format == Format::Two && bytes.try_get_u8().ok()? == LOG_HAS_FORMAT_2;
-        let mut table = Self {
-            deleted: bytes.try_get_u64_le().ok()?,
-            ..Self::default()
-        };
-        while !bytes.is_empty() {
-            let (name, state) = take_entry(&mut bytes)?;
-            let mut group = Group::with_entry(None, format.decode(state, UNKNOWN_TIME)?);
-            let storage = &mut group.storage;
-            let whole_to = Offset(bytes.try_get_u64_le().ok()?);
-            storage.written_to = whole_to;
-            storage.whole_to = whole_to;
-            storage.fallback = whole_to;
-            storage.is_due = bytes.try_get_u8().ok()? != 0;
-            // An entry of format 1 lacks the beginning, so only the summary has that.
-            storage.is_due |= !log_has_format_2 && group.begins_at.is_some();
-            table.written_to = table.written_to.max(whole_to);
+            let is_whole = entry.is_whole;
+            let mut group = entry.apply_to(table.groups.remove(&name));
+            mark_written(group.queue_mut(), is_whole, end, tail);
             table.groups.insert(name, group);
         }
-        Some(table)
     }
+}
+
+fn encode_summary(table: &Groups, tail: Offset, out: &mut Vec<u8>) {
+    out.put_u8(LOG_HAS_FORMAT_2);
+    out.put_u64_le(table.deleted);
+    for (name, group) in &table.groups {
+        let queue = group.queue();
+        let entry = Entry::whole(queue, tail, table.clocks, wall_time(queue, table.clocks));
+        put_entry(out, name, &format_2::encode(&entry));
+        let storage = queue.ledger.storage();
+        out.put_u64_le(storage.relies_on(tail).0);
+        out.put_u8((!storage.is_stored(tail)).into());
+    }
+}
+
+fn decode_summary(format: Format, mut bytes: &[u8]) -> Option<Groups> {
+    let log_has_format_2 = format == Format::Two && bytes.try_get_u8().ok()? == LOG_HAS_FORMAT_2;
+    let mut table = Groups {
+        deleted: bytes.try_get_u64_le().ok()?,
+        ..Groups::default()
+    };
+    while !bytes.is_empty() {
+        let (name, state) = take_entry(&mut bytes)?;
+        let entry = format.decode(state, UNKNOWN_TIME)?;
+        let whole_to = Offset(bytes.try_get_u64_le().ok()?);
+        let was_due = bytes.try_get_u8().ok()? != 0;
+        // An entry of format 1 lacks the beginning, so only the summary has that.
+        let is_due = was_due || (!log_has_format_2 && entry.origin.begins_at.is_some());
+        let mut group = entry.apply_to(None);
+        group
+            .queue_mut()
+            .ledger
+            .storage_mut()
+            .recover_summary(whole_to, is_due);
+        table.written_to = table.written_to.max(whole_to);
+        table.groups.insert(name, group);
+    }
+    Some(table)
 }
 
 impl ControlState for Groups {
@@ -298,23 +166,20 @@ impl ControlState for Groups {
                 .into_iter()
                 .find(|format| record.key == Some(format.key()))
             {
-                self.apply_record(format, record.value, batch, tail);
+                apply_record(self, format, record.value, batch, tail);
             }
         }
-        // A group at the end of the log stays there without becoming due. Otherwise each write would cause the next.
-        for group in self.groups.values_mut() {
-            if group.next == batch.base_offset() && !batch.is_loss() {
-                group.next = batch.next_offset();
+        if !batch.is_loss() {
+            for group in self.groups.values_mut() {
+                let ledger = &mut group.queue_mut().ledger;
+                ledger.pass_control_batch(batch.base_offset()..batch.next_offset());
             }
         }
     }
 
     fn due(&self, now: Nanos) -> Vec<u8> {
-        let due = self
-            .groups
-            .iter()
-            .filter(|(_, group)| group.storage.is_due && group.has_log());
-        let mut due = Vec::from_iter(due);
+        let all = self.groups.iter().map(|(name, group)| (name, group.queue()));
+        let mut due = Vec::from_iter(all.filter(|(_, queue)| queue.ledger.storage().is_due()));
         let mut value = Vec::new();
         if due.is_empty() && self.tombstones.is_empty() {
             return value;
@@ -324,9 +189,9 @@ impl ControlState for Groups {
             put_entry(&mut value, name, &[]);
         }
         // Those that have waited longest come first, so that busy groups do not keep the others out.
-        due.sort_by_key(|(_, group)| group.storage.written_to);
-        for (name, group) in due {
-            put_entry(&mut value, name, &group.entry(self.clocks, since_1970(now)));
+        due.sort_by_key(|(_, queue)| queue.ledger.storage().written_to());
+        for (name, queue) in due {
+            put_entry(&mut value, name, &next_entry(queue, self.clocks, since_1970(now)));
             if value.len() >= GROUPS_SPLIT_BYTES {
                 break;
             }
@@ -338,50 +203,36 @@ impl ControlState for Groups {
         if self.is_empty() && self.deleted == 0 {
             return;
         }
-        write_section(out, GROUPS_2, |out| self.encode_summary(tail, out));
+        write_section(out, GROUPS_2, |out| encode_summary(self, tail, out));
     }
 
     fn read_summary(&mut self, tag: u32, section: &[u8]) {
         // If a summary has both formats, format 2 comes last, and replaces the other.
         if let Some(format) = Format::ALL.into_iter().find(|format| format.section() == tag) {
-            *self = Self::decode_summary(format, section).unwrap_or_default();
+            *self = decode_summary(format, section).unwrap_or_default();
         }
     }
 
     fn truncate(&mut self, end: Offset) {
         self.written_to = self.written_to.min(end);
         for group in self.groups.values_mut() {
-            // New records will take the offsets from `end` on.
-            group.next = group.next.min(end);
-            group.runs.update(end..ALL_OFFSETS.end, |_| None);
-            group.schedule.cut(end..ALL_OFFSETS.end);
-            group.search.forget_checks();
-            group.storage.truncate(end);
-            for connection in group
-                .members
-                .values_mut()
-                .filter_map(|member| member.connection.as_mut())
-            {
-                connection.in_write.take_if(|(written_to, _)| *written_to > end);
-            }
+            group.truncate(end);
         }
     }
 
     fn prepare_removal_below(&mut self, offset: Offset, tail: Offset) -> bool {
+        let mut may_remove = true;
         for group in self.groups.values_mut() {
-            if group.storage.whole_to <= offset {
-                group.storage.write_whole();
-            }
+            let storage = group.queue_mut().ledger.storage_mut();
+            storage.prepare_removal_below(offset);
+            may_remove &= storage.relies_on(tail) > offset;
         }
-        self.groups
-            .values()
-            .all(|group| group.storage.relies_on(tail) > offset)
+        may_remove
     }
 
     fn mark_all_due(&mut self) {
         for group in self.groups.values_mut() {
-            group.handover.precedes_hole = true;
-            group.storage.write_whole();
+            group.queue_mut().ledger.storage_mut().note_hole();
         }
     }
 

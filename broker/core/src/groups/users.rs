@@ -1,9 +1,5 @@
 //! Which kinds of clients have used a group. Tools list share groups by that, and their control batches are counted apart.
 
-use felix_wire::SubscriptionName;
-
-use super::{Groups, group::Group};
-
 /// The kinds of clients that have ever joined a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Users {
@@ -21,29 +17,5 @@ impl Users {
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         if self == other { self } else { Self::Both }
-    }
-}
-
-impl Group {
-    pub(crate) fn add_users(&mut self, users: Users) {
-        let all = self.users.with(users);
-        self.storage.is_due |= all != self.users;
-        self.users = all;
-    }
-}
-
-impl Groups {
-    /// The groups that share consumers have used.
-    pub fn share_groups(&self) -> impl Iterator<Item = &SubscriptionName> {
-        let shared = self
-            .groups
-            .iter()
-            .filter(|(_, group)| group.users != Users::Felix);
-        shared.map(|(name, _)| name)
-    }
-
-    /// Who has used a group; the default if the shard lacks it.
-    pub fn users(&self, name: &SubscriptionName) -> Users {
-        self.groups.get(name).map(|group| group.users).unwrap_or_default()
     }
 }

@@ -15,7 +15,8 @@ use crate::{
     effect::{Effect, PublisherId},
     groups::{
         Consumer, ConsumerId, Context, FailedRecords, Group, GroupConfig, GroupLogLimits, GroupRefusal,
-        Groups, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Redrive, StallLimit, Users,
+        Groups, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Queue, Redrive, Requests,
+        Session, StallLimit, Users,
     },
 };
 
@@ -163,7 +164,6 @@ impl GroupAccess<'_> {
         let config = self.shard.config;
         self.with_group(&join.group, |group, context| {
             let consumer = group.join(id, join, &config, shards, context);
-            group.add_users(Users::Felix);
             group.dispatch(context);
             Ok(consumer)
         })
@@ -178,14 +178,14 @@ impl GroupAccess<'_> {
         from: ShardId,
     ) -> Result<Option<ShardId>, GroupRefusal> {
         self.with_group(&consumer.group, |group, _| {
-            group.wait_for_ancestors(consumer, from)
+            group.session(consumer).wait_for_ancestors(from)
         })
     }
 
     /// The group's synced position has reached the cut in each ancestor of the shard.
     pub fn end_wait_for_ancestors(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.end_wait_for_ancestors(consumer)?;
+            group.session(consumer).end_wait_for_ancestors()?;
             group.dispatch(context);
             Ok(())
         })
@@ -198,14 +198,14 @@ impl GroupAccess<'_> {
         progress: MemberProgress,
     ) -> Result<MemberOutput, GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.poll(consumer, progress, context)
+            group.session(consumer).poll(progress, context)
         })
     }
 
     /// Takes the result of the read that [`MemberOutput::read_from`] has asked for. The member polls next.
     pub fn supply(&mut self, consumer: &Consumer, deliveries: Vec<Delivery>) -> Result<(), GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.supply(consumer, deliveries, context)?;
+            group.session(consumer).supply(deliveries, context)?;
             group.dispatch(context);
             Ok(())
         })
@@ -218,47 +218,43 @@ impl GroupAccess<'_> {
 
     /// Handles a `member credit` frame.
     pub fn credit(&mut self, consumer: &Consumer, credit: MemberCredit) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, context| {
-            group.set_credit(consumer, credit, context)
-        })
+        self.on_frame(consumer, |session, context| session.set_credit(credit, context))
     }
 
     /// Handles a `settle` frame.
     pub fn settle(&mut self, consumer: &Consumer, settlements: &[Settlement]) -> Result<(), GroupRefusal> {
         let tail = self.shard.tail();
-        self.on_frame(consumer, |group, _| group.settle(consumer, settlements, tail))
+        self.on_frame(consumer, |session, _| session.settle(settlements, tail))
     }
 
     /// Handles a `reply` frame. If its requester waits for it, that causes an [`Effect::Answer`].
     pub fn reply(&mut self, consumer: &Consumer, reply: Reply) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, context| group.reply(consumer, reply, context))
+        self.on_frame(consumer, |session, context| session.reply(reply, context))
     }
 
     /// Handles a `fetch isolated` frame.
     pub fn fetch_isolated(&mut self, consumer: &Consumer, fetch: FetchIsolated) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, _| group.request_isolated(consumer, fetch))
+        self.on_frame(consumer, |session, _| session.request_isolated(fetch))
     }
 
     /// Handles a `member options` frame.
     pub fn set_options(&mut self, consumer: &Consumer, options: MemberOptions) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, context| {
-            group.set_options(consumer, options, context)
-        })
+        self.on_frame(consumer, |session, context| session.set_options(options, context))
     }
 
     /// Handles a `begin job` frame.
     pub fn begin_job(&mut self, consumer: &Consumer, job: BeginJob) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, _| group.begin_job(consumer, job))
+        self.on_frame(consumer, |session, _| session.begin_job(job))
     }
 
     /// Handles a `stuck key` frame.
     pub fn set_stuck_key(&mut self, consumer: &Consumer, stuck: StuckKey) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, _| group.set_stuck_key(consumer, stuck))
+        self.on_frame(consumer, |session, _| session.set_stuck_key(stuck))
     }
 
     /// Handles a `leave group` frame. The member polls on until [`MemberOutput::has_left`].
     pub fn leave(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, context| group.leave(consumer, context))
+        self.on_frame(consumer, |session, context| session.leave(context))
     }
 
     /// The member's QUIC stream has ended, for whatever reason.
@@ -274,26 +270,27 @@ impl GroupAccess<'_> {
 
     /// Whether a requester has requests that a responder may still answer.
     pub fn owes_replies(&mut self, requester: &Requester) -> bool {
-        self.with_group(&requester.group, |group, _| {
-            Ok(group.owes_replies(requester.publisher))
-        }) == Ok(true)
+        self.with_requests(&requester.group, |requests, queue| {
+            requests.owes_replies(queue, requester.publisher)
+        }) == Some(true)
     }
 
     /// The requester that waits for this responder's reply to the request at `offset`.
     pub fn requester_of(&mut self, consumer: &Consumer, offset: Offset) -> Option<PublisherId> {
-        self.with_group(&consumer.group, |group, _| Ok(group.requester_of(offset)))
-            .ok()?
+        self.with_requests(&consumer.group, |requests, _| requests.requester_of(offset))?
     }
 
     /// Whether another requester than that of `offset` has waited for half of its timeout, although it is not paused.
     pub fn are_others_late(&mut self, consumer: &Consumer, offset: Offset) -> bool {
-        self.with_group(&consumer.group, |group, _| Ok(group.are_others_late(offset))) == Ok(true)
+        self.with_requests(&consumer.group, |requests, queue| {
+            requests.are_others_late(offset, queue.timer.now())
+        }) == Some(true)
     }
 
     /// Abandons the request at `offset` with the others of its batch, so that their replies are dropped.
     pub fn abandon_request(&mut self, consumer: &Consumer, offset: Offset) -> Result<(), GroupRefusal> {
         self.with_group(&consumer.group, |group, _| {
-            group.abandon_request(offset);
+            group.with_requests(|requests, queue| requests.abandon_batch(queue, offset));
             Ok(())
         })
     }
@@ -301,11 +298,13 @@ impl GroupAccess<'_> {
     /// Stops or resumes the dispatch of a requester's requests. Their timeouts go on.
     pub fn set_requester_paused(&mut self, requester: &Requester, is_paused: bool) {
         let set = self.with_group(&requester.group, |group, context| {
-            if is_paused {
-                group.pause_requester(requester.publisher);
-            } else {
-                group.resume_requester(requester.publisher);
-            }
+            group.with_requests(|requests, queue| {
+                if is_paused {
+                    requests.pause(requester.publisher);
+                } else {
+                    requests.resume(queue, requester.publisher);
+                }
+            });
             group.dispatch(context);
             Ok(())
         });
@@ -316,7 +315,7 @@ impl GroupAccess<'_> {
     /// Abandons the requests of a requester whose QUIC stream has ended.
     pub fn close_requester(&mut self, requester: &Requester) {
         let closed = self.with_group(&requester.group, |group, context| {
-            group.close_requester(requester.publisher);
+            group.with_requests(|requests, queue| requests.close_requester(queue, requester.publisher));
             group.dispatch(context);
             Ok(())
         });
@@ -343,14 +342,25 @@ impl GroupAccess<'_> {
         })
     }
 
+    /// `None` unless the shard has the group, and its members are responders.
+    fn with_requests<T>(
+        &mut self,
+        name: &SubscriptionName,
+        operation: impl FnOnce(&mut Requests, &mut Queue) -> T,
+    ) -> Option<T> {
+        self.with_group(name, |group, _| Ok(group.with_requests(operation)))
+            .ok()?
+    }
+
     fn on_frame<T>(
         &mut self,
         consumer: &Consumer,
-        handle: impl FnOnce(&mut Group, &mut Context<'_>) -> Result<T, GroupRefusal>,
+        handle: impl FnOnce(&mut Session<'_>, &mut Context<'_>) -> Result<T, GroupRefusal>,
     ) -> Result<T, GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            let handled = group.heartbeat(consumer).and_then(|()| handle(group, context));
-            group.after_frame(consumer, context);
+            let mut session = group.session(consumer);
+            let handled = session.heartbeat().and_then(|()| handle(&mut session, context));
+            session.after_frame(context);
             handled
         })
     }
@@ -381,10 +391,10 @@ impl Shard {
         effects: &mut Vec<Effect>,
     ) -> Publish {
         let checked = self.with_groups(effects, |groups, context| {
-            let group = groups.advanced(&requester.group, now, context);
-            group.map_or(Err(ErrorCode::NoResponders), |group| group.check_request())
+            let group = groups.advanced(&requester.group, now, context).ok()?;
+            group.with_requests(|requests, queue| requests.check_room(queue))
         });
-        if let Err(code) = checked {
+        if let Err(code) = checked.unwrap_or(Err(ErrorCode::NoResponders)) {
             let unread = UnreadBatch::of(batch.header());
             self.refuse_unread(requester.publisher, unread, code.into(), effects);
             return Publish::Taken;
@@ -396,7 +406,9 @@ impl Shard {
             if let Ok(group) = groups.advanced(&requester.group, now, context)
                 && !range.is_empty()
             {
-                group.add_requests(range, requester.publisher, requester.timeout);
+                group.with_requests(|requests, queue| {
+                    requests.add(queue, range, requester.publisher, requester.timeout)
+                });
             }
         });
         published

@@ -32,19 +32,21 @@ impl GroupAccess<'_> {
         progress: MemberProgress,
     ) -> Result<Taken, GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.take(consumer, demand, progress, context)
+            group.session(consumer).take(demand, progress, context)
         })
     }
 
     /// Whether isolated records wait for a member that holds nothing else.
     pub fn has_isolated(&mut self, consumer: &Consumer) -> Result<bool, GroupRefusal> {
-        self.with_group(&consumer.group, |group, _| Ok(group.has_isolated()))
+        self.with_group(&consumer.group, |group, _| {
+            Ok(group.session(consumer).has_isolated())
+        })
     }
 
     /// Ends the demand of a hosted member. What it has not taken goes to others.
     pub fn withdraw(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.withdraw(consumer)?;
+            group.session(consumer).withdraw()?;
             group.dispatch(context);
             Ok(())
         })
@@ -53,7 +55,7 @@ impl GroupAccess<'_> {
     /// Takes records from a hosted member whose client has not answered for them. That counts like the loss of a member.
     pub fn lose(&mut self, consumer: &Consumer, offsets: Range<Offset>) -> Result<(), GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.lose_records(consumer, offsets)?;
+            group.session(consumer).lose(offsets)?;
             group.dispatch(context);
             Ok(())
         })
@@ -61,6 +63,8 @@ impl GroupAccess<'_> {
 
     /// The batch with the unacknowledged record at `offset`, if the group has that in memory.
     pub fn kept_batch(&mut self, consumer: &Consumer, offset: Offset) -> Result<Option<Batch>, GroupRefusal> {
-        self.with_group(&consumer.group, |group, _| Ok(group.kept_batch(offset)))
+        self.with_group(&consumer.group, |group, _| {
+            Ok(group.session(consumer).kept_batch(offset))
+        })
     }
 }

@@ -4,14 +4,12 @@
 //! it, and not while that member resumes.
 
 use alloc::vec::Vec;
-use core::ops::Range;
 
-use felix_wire::{MemberId, Offset};
+use felix_wire::Offset;
 
+use super::Group;
 use crate::groups::{
-    GroupRefusal, MemoryPressure,
-    group::{Context, Group},
-    ledger::runs::{Run, State},
+    GroupRefusal, context::Context, ledger::State, limits::postponed_limit, output::MemoryPressure,
 };
 
 /// Records that a group is to get again.
@@ -21,7 +19,7 @@ pub struct Redrive<'a> {
     pub offsets: &'a [Offset],
     /// The first offset that the shard's log can deliver. A memory stream ignores it.
     pub first_in_log: Offset,
-    /// See [`MemberProgress::postponed_pressure`](crate::groups::MemberProgress::postponed_pressure).
+    /// See [`MemberProgress::postponed_pressure`](crate::MemberProgress::postponed_pressure).
     pub postponed_pressure: MemoryPressure,
 }
 
@@ -34,12 +32,6 @@ pub struct NotRedriven {
     pub busy: Vec<Offset>,
 }
 
-const REDRIVEN: Run = Run {
-    state: State::Due,
-    is_redriven: true,
-    ..Run::NEW
-};
-
 impl Group {
     /// See [`GroupAccess::redrive`](crate::GroupAccess::redrive).
     pub(crate) fn redrive(
@@ -47,10 +39,8 @@ impl Group {
         redrive: Redrive<'_>,
         context: &mut Context<'_>,
     ) -> Result<NotRedriven, GroupRefusal> {
-        if !self.is_ordered() {
-            self.check_shared()?;
-        }
-        let first = if self.has_log() {
+        self.kind.check_redrive()?;
+        let first = if self.queue.header.has_log() {
             redrive.first_in_log
         } else {
             context.history.earliest().offset
@@ -59,8 +49,8 @@ impl Group {
         for &offset in redrive.offsets {
             if !(first..context.tail()).contains(&offset) {
                 left.gone.push(offset);
-            } else if self.take_back(offset, redrive.postponed_pressure) {
-                self.storage.reset();
+            } else if self.may_take_back(offset, redrive.postponed_pressure) {
+                self.take_back(offset);
             } else {
                 left.busy.push(offset);
             }
@@ -69,44 +59,31 @@ impl Group {
         Ok(left)
     }
 
-    /// Makes a record due, without failures. Returns false if that is not possible now.
-    fn take_back(&mut self, offset: Offset, pressure: MemoryPressure) -> bool {
-        let range = offset..offset.plus(1);
-        let known = self.runs.within(range.clone()).next().map(|(_, run)| run);
-        // An ordered group has to accept every claim, or two members would work on one key. So the former job must have ended.
-        // After a failover, the job of an earlier redrive may still run too, and its ack would end this one.
-        if self.is_ordered() && known.is_some_and(|run| !run.is_redriven || self.awaits_claims()) {
+    fn may_take_back(&self, offset: Offset, pressure: MemoryPressure) -> bool {
+        let runs = self.queue.runs();
+        let known = runs.at(offset);
+        if known.is_some_and(|run| !self.kind.may_redrive(&self.queue, run)) {
             return false;
         }
-        let state = match known.map(|run| run.state) {
-            Some(state @ (State::Postponed(_) | State::Due)) => state,
-            Some(State::Held(_)) => return false,
+        match known.map(|run| run.state) {
+            Some(State::Postponed(_) | State::Due) => true,
+            Some(State::Held(_)) => false,
             // A new leader may not have got the former ack yet. That ack would then apply to a redriven record from `next` on.
-            _ if offset >= self.next || self.has_too_many_postponed(pressure) => return false,
-            Some(State::Ready | State::Delayed(_)) | None => State::Due,
-        };
-        if known.is_some() {
-            self.runs.update(range, |_| Some(REDRIVEN.with(state)));
-            return true;
+            Some(State::Ready | State::Delayed(_)) | None => {
+                offset < self.queue.ledger.next() && runs.postponed_records() < postponed_limit(pressure)
+            }
         }
-        // The batch that is kept for its neighbours may have been cut.
-        self.records.forget(offset);
-        self.runs.insert(range, REDRIVEN);
-        self.search.forget_checks();
-        self.drop_acknowledged_batches(Offset(offset.0.saturating_sub(1))..offset.plus(2));
-        true
     }
 
-    /// Applies an ack, except to the redriven records that `holder` does not hold.
-    pub(crate) fn acknowledge_around_redriven(&mut self, range: Range<Offset>, holder: Option<MemberId>) {
-        let is_held = |run: &Run| holder.is_some_and(|member| run.hold_of(member).is_some());
-        let runs = self.runs.within(range.clone());
-        let spared = Vec::from_iter(runs.filter(|(_, run)| run.is_redriven && !is_held(run)));
-        let mut from = range.start;
-        for (part, _) in spared {
-            self.acknowledge(from..part.start);
-            from = part.end;
+    fn take_back(&mut self, offset: Offset) {
+        let was_acknowledged = self.queue.runs().at(offset).is_none();
+        self.queue.ledger.redrive(offset);
+        if was_acknowledged {
+            // The batch that is kept for its neighbours may have been cut.
+            self.queue.records.forget(offset);
+            self.kind.forget_checked_times();
+            self.queue
+                .drop_acknowledged_batches(Offset(offset.0.saturating_sub(1))..offset.plus(2));
         }
-        self.acknowledge(from..range.end);
     }
 }

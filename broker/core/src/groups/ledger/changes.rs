@@ -5,14 +5,14 @@ use core::ops::Range;
 
 use felix_wire::Offset;
 
-use crate::groups::ledger::runs::{Run, State};
+use super::runs::{Run, State};
 
 /// Ranges of offsets. Those that touch are merged.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OffsetSet(BTreeMap<Offset, Offset>);
+pub(super) struct OffsetSet(BTreeMap<Offset, Offset>);
 
 impl OffsetSet {
-    pub(crate) fn insert(&mut self, mut range: Range<Offset>) {
+    pub(super) fn insert(&mut self, mut range: Range<Offset>) {
         if range.is_empty() {
             return;
         }
@@ -25,40 +25,71 @@ impl OffsetSet {
         self.0.insert(range.start, range.end);
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Range<Offset>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = Range<Offset>> {
         self.0.iter().map(|(from, to)| *from..*to)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn retain(&mut self, keeps: impl Fn(Range<Offset>) -> bool) {
+    fn retain(&mut self, keeps: impl Fn(Range<Offset>) -> bool) {
         self.0.retain(|from, to| keeps(*from..*to));
     }
 }
 
 /// The changes of the runs that the log has. Their number is bounded by that of the runs, then and now.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Changes {
+pub(super) struct Changes {
     /// All offsets from here on count as changed. Most records are dispatched and acknowledged between two entries, and are never
     /// tracked. Neither are those of a memory stream.
-    pub(crate) tracked_below: Offset,
+    tracked_below: Offset,
     /// The offsets that the next entry has to have, such as the acknowledged ones.
-    pub(crate) required: OffsetSet,
+    required: OffsetSet,
     /// The offsets whose failures, losses or delays have changed. They may be deferred.
-    pub(crate) failed: OffsetSet,
+    failed: OffsetSet,
 }
 
 impl Changes {
+    pub(super) fn failed(&self) -> impl Iterator<Item = Range<Offset>> {
+        self.failed.iter()
+    }
+
+    /// The changed offsets within `open`.
+    pub(super) fn within(&self, open: &Range<Offset>, with_failures: bool) -> OffsetSet {
+        let mut ranges = OffsetSet::default();
+        let failed = with_failures.then(|| self.failed.iter());
+        let untracked = self.tracked_below..open.end;
+        let tracked = self.required.iter().chain(failed.into_iter().flatten());
+        for range in tracked.chain([untracked]) {
+            ranges.insert(range.start.max(open.start)..range.end.min(open.end));
+        }
+        ranges
+    }
+
+    /// What is left after an entry that ends at `next`: the failed ranges that are `still_deferred`.
+    pub(super) fn after_entry(
+        mut self,
+        next: Offset,
+        still_deferred: impl Fn(Range<Offset>) -> bool,
+    ) -> Self {
+        self.failed.retain(still_deferred);
+        Self {
+            tracked_below: next,
+            required: OffsetSet::default(),
+            failed: self.failed,
+        }
+    }
+
+    /// Lets all offsets from here on count as changed.
+    pub(super) fn stop_tracking_from(&mut self, offset: Offset) {
+        self.tracked_below = self.tracked_below.min(offset);
+    }
+
     /// Makes the next entry have the runs in `range`, also if failures are deferred.
-    pub(crate) fn require(&mut self, range: Range<Offset>) {
+    pub(super) fn require(&mut self, range: Range<Offset>) {
         self.required
             .insert(range.start..range.end.min(self.tracked_below));
     }
 
     /// Records that `run` became `changed` in `range`. The log does not say who holds a run, and a delay ends there by itself.
-    pub(crate) fn record(&mut self, range: &Range<Offset>, run: Run, changed: Option<Run>) {
+    pub(super) fn record(&mut self, range: &Range<Offset>, run: Run, changed: Option<Run>) {
         let tracked = range.start..range.end.min(self.tracked_below);
         let Some(changed) = changed else {
             return self.required.insert(tracked);

@@ -1,13 +1,16 @@
 //! The unacknowledged records of a group, as runs of consecutive offsets that have the same state.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use core::{ops::Range, time::Duration};
+use alloc::vec::Vec;
+use core::{mem, ops::Range, time::Duration};
 
 use felix_wire::{MemberId, Offset};
 
-use crate::groups::ledger::changes::Changes;
+use super::changes::Changes;
 
 pub(crate) const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset(u64::MAX);
+/// The batch of a postponed record is kept only this long before its time, if the log has it. Otherwise it would displace the rings.
+const KEPT_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
@@ -107,6 +110,11 @@ impl Run {
         matches!(self.state, State::Held(_))
     }
 
+    /// Whether the records may be dispatched soon after the wall time `wall`.
+    pub(crate) fn is_needed_soon(self, wall: Duration) -> bool {
+        !matches!(self.state, State::Postponed(until) if until > wall + KEPT_FOR)
+    }
+
     pub(crate) const fn attempt(self) -> u32 {
         self.failures.saturating_add(1)
     }
@@ -134,7 +142,7 @@ pub(crate) struct Runs {
     records: u64,
     held: u64,
     redriven: u64,
-    pub(crate) changes: Changes,
+    changes: Changes,
 }
 
 impl Runs {
@@ -206,6 +214,11 @@ impl Runs {
         Some((from..to, run))
     }
 
+    /// The run of one record, if it has one.
+    pub(crate) fn at(&self, offset: Offset) -> Option<Run> {
+        self.within(offset..offset.plus(1)).next().map(|(_, run)| run)
+    }
+
     /// The parts of the runs that lie in `range`.
     pub(crate) fn within(&self, range: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, Run)> {
         let first = self
@@ -219,7 +232,7 @@ impl Runs {
     }
 
     /// Adds offsets that are in no run.
-    pub(crate) fn insert(&mut self, mut range: Range<Offset>, run: Run) {
+    pub(super) fn insert(&mut self, mut range: Range<Offset>, run: Run) {
         if range.is_empty() {
             return;
         }
@@ -252,8 +265,20 @@ impl Runs {
         }
     }
 
+    /// Gives those of the offsets a run that have none.
+    pub(super) fn fill(&mut self, offsets: Range<Offset>, state: State) {
+        let known = Vec::from_iter(self.within(offsets.clone()).map(|(known, _)| known));
+        let mut from = offsets.start;
+        let end = offsets.end..offsets.end;
+        for known in known.into_iter().chain([end]) {
+            self.insert(from..known.start, Run::NEW.with(state));
+            self.changes.require(from..known.start);
+            from = known.end;
+        }
+    }
+
     /// Changes the runs in `range`, and splits them at its ends. `None` removes a run. Returns whether anything has changed.
-    pub(crate) fn update(
+    pub(super) fn update(
         &mut self,
         range: Range<Offset>,
         mut change: impl FnMut(Run) -> Option<Run>,
@@ -283,7 +308,7 @@ impl Runs {
     }
 
     /// Changes the held runs in `range`. It passes other runs much faster than [`Self::update`], and most may be postponed.
-    pub(crate) fn update_held(&mut self, range: Range<Offset>, change: impl Fn(Run, Hold) -> Run) {
+    pub(super) fn update_held(&mut self, range: Range<Offset>, change: impl Fn(Run, Hold) -> Run) {
         let mut at = range.start;
         let with_hold = |(part, run): (Range<Offset>, Run)| match run.state {
             State::Held(hold) => Some((part, hold)),
@@ -299,7 +324,7 @@ impl Runs {
     }
 
     /// Makes the postponed runs due whose time has come. Returns the time until the next one.
-    pub(crate) fn end_postponements(&mut self, wall: Duration) -> Duration {
+    pub(super) fn end_postponements(&mut self, wall: Duration) -> Duration {
         while let Some(&(until, from)) = self.postponed.first() {
             if until > wall {
                 return until - wall;
@@ -313,7 +338,7 @@ impl Runs {
     }
 
     /// Makes the runs ready whose delay has passed. Returns when the next delay ends.
-    pub(crate) fn end_delays(&mut self, now: Duration) -> Duration {
+    pub(super) fn end_delays(&mut self, now: Duration) -> Duration {
         while let Some(&(until, from)) = self.delayed.first()
             && let Some((range, _)) = self.first_from(from)
         {
@@ -323,6 +348,22 @@ impl Runs {
             self.update(range, |run| Some(run.with(State::Ready)));
         }
         Duration::MAX
+    }
+
+    pub(super) const fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
+    pub(super) const fn changes_mut(&mut self) -> &mut Changes {
+        &mut self.changes
+    }
+
+    /// The log has the runs below `next`, with or without their failures. Returns whether it lacks any of those.
+    pub(super) fn begin_changes(&mut self, next: Offset, has_failures: bool) -> bool {
+        let changes = mem::take(&mut self.changes);
+        self.changes =
+            changes.after_entry(next, |range| !has_failures && self.within(range).next().is_some());
+        self.changes.failed().next().is_some()
     }
 
     fn remove(&mut self, from: Offset) {
@@ -357,8 +398,6 @@ impl Runs {
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
-
     use super::*;
 
     #[test]

@@ -12,9 +12,9 @@ use core::ops::Range;
 
 use felix_wire::Offset;
 
-use crate::groups::group::RANGE_BYTES;
-use crate::groups::ledger::changes::OffsetSet;
-use crate::groups::ledger::runs::ALL_OFFSETS;
+use super::changes::OffsetSet;
+use super::runs::ALL_OFFSETS;
+use crate::groups::RANGE_BYTES;
 
 /// A new range takes the records up to this distance from its start, so that it saves memory and is still quick to read.
 const USUAL_OFFSETS: u64 = 64;
@@ -188,7 +188,7 @@ impl Schedule {
 
     /// Adds records, in the order of their offsets. Each is not due, or the schedule [has](Self::has) it already. A range grows only
     /// over offsets that `may_span` accepts.
-    pub(crate) fn add(&mut self, records: &[Scheduled], now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
+    pub(super) fn add(&mut self, records: &[Scheduled], now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
         let takes = |range: &ScheduledRange, offset: Offset| {
             let is_near = range.offsets.start.distance_to(offset) < USUAL_OFFSETS;
             offset < range.offsets.end
@@ -215,7 +215,7 @@ impl Schedule {
     }
 
     /// Joins neighbours, the nearest ones first, until there are at most `limit` ranges or none can be joined.
-    pub(crate) fn shrink_to(&mut self, limit: usize, now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
+    pub(super) fn shrink_to(&mut self, limit: usize, now: u64, may_span: impl Fn(Range<Offset>) -> bool) {
         while self.len() > limit {
             let ranges = self.ranges.values().map(|(range, _)| range);
             let neighbours = ranges.clone().zip(ranges.skip(1));
@@ -247,7 +247,7 @@ impl Schedule {
     }
 
     /// Takes offsets out of their ranges.
-    pub(crate) fn cut(&mut self, offsets: Range<Offset>) {
+    pub(super) fn cut(&mut self, offsets: Range<Offset>) {
         if offsets.is_empty() {
             return;
         }
@@ -269,7 +269,7 @@ impl Schedule {
     }
 
     /// The next step towards the due records; `None` if none is due. One step gives about `most` of them at most.
-    pub(crate) fn step(&mut self, now: u64, most: usize) -> Option<Step> {
+    pub(super) fn step(&mut self, now: u64, most: usize) -> Option<Step> {
         if let Some(scan) = self.scan.take_if(|scan| scan.unread.is_empty()) {
             let (range, _) = self.remove(scan.start)?;
             let upcoming = Upcoming {
@@ -297,7 +297,7 @@ impl Schedule {
 
     /// Takes the scheduled records of the offsets that [`Step::Read`] has named, up to `end`. Returns whether any of those that the
     /// range has is due.
-    pub(crate) fn read(&mut self, records: impl Iterator<Item = Scheduled>, end: Offset, now: u64) -> bool {
+    pub(super) fn read(&mut self, records: impl Iterator<Item = Scheduled>, end: Offset, now: u64) -> bool {
         let Some(scan) = &mut self.scan else {
             return false;
         };
@@ -341,7 +341,7 @@ impl Schedule {
     }
 
     /// Adds a range that overlaps no other.
-    pub(crate) fn insert(&mut self, range: ScheduledRange) {
+    pub(super) fn insert(&mut self, range: ScheduledRange) {
         self.insert_with(range, Upcoming::default());
     }
 
@@ -370,12 +370,12 @@ impl Schedule {
     }
 
     /// Whether the group's next entry has to include the schedule.
-    pub(crate) fn is_in_use(&self) -> bool {
+    pub(super) fn is_in_use(&self) -> bool {
         self.has_changed || !self.is_empty()
     }
 
     /// The offsets within `open` whose ranges may have changed since [`Self::begin_changes`].
-    pub(crate) fn changes(&self, open: &Range<Offset>) -> Vec<Range<Offset>> {
+    pub(super) fn changes(&self, open: &Range<Offset>) -> Vec<Range<Offset>> {
         let mut changes = OffsetSet::default();
         let untracked = self.tracked_below..open.end;
         for offsets in self.changed.iter().chain([untracked]) {
@@ -385,7 +385,7 @@ impl Schedule {
     }
 
     /// The log has the schedule as it is now. No range reaches beyond `next`.
-    pub(crate) fn begin_changes(&mut self, next: Offset) {
+    pub(super) fn begin_changes(&mut self, next: Offset) {
         self.changed = OffsetSet::default();
         self.tracked_below = next;
         self.has_changed = false;

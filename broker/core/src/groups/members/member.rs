@@ -1,80 +1,114 @@
-//! What a shard knows about one member of a group: its session, and the state of its current QUIC stream.
+//! What a shard knows about one member of a group: its session, its turn and its assignment. These outlive its QUIC streams.
 
-use alloc::{collections::VecDeque, vec::Vec};
-use core::{ops::Range, time::Duration};
-use felix_wire::{
-    FetchIsolated, Frame, Gap, Generation, GroupStatus, MemberCredit, MemberId, MemberOptions, Offset,
-    ShardSet, StuckKey, SubscriptionName, USUAL_JOBS_BYTES,
+use core::{mem, ops::Range, time::Duration};
+
+use felix_wire::{GroupStatus, MemberCredit, Offset, ShardSet};
+
+use super::connection::{Claims, Connection};
+use crate::groups::{
+    MAX_UNACKNOWLEDGED,
+    consumer::ConsumerId,
+    context::Context,
+    output::{Dispatched, Frames},
+    timer::Timer,
 };
 
-use crate::effect::Effect;
-use crate::groups::{group::Context, members::unconfirmed_gap::UnconfirmedGap, output::Dispatched};
+/// After a restart or failover, members get this long to find the leader before their session timeouts count.
+const RECONNECT_GRACE: Duration = Duration::from_secs(30);
+/// A member that had no credit when it was its turn may catch up on this many records later.
+const MAX_CATCH_UP: u64 = MAX_UNACKNOWLEDGED;
 
-/// Maximum number of batches in one `jobs` frame.
-const MAX_JOB_BATCHES: usize = 256;
-/// The least time between two statuses if the backlog has come or gone. Under load it may do so with each batch.
-const BACKLOG_INTERVAL: Duration = Duration::from_millis(10);
-/// The least time between two statuses if only more is stored.
-const STORED_INTERVAL: Duration = Duration::from_millis(100);
-/// The time between two statuses if nothing has changed.
-const STATUS_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Identifies one QUIC stream of a member; the caller chooses it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ConsumerId(pub u64);
-
-/// A member of a group on one of its QUIC streams.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Consumer {
-    /// The QUIC stream.
-    pub id: ConsumerId,
-    /// The group's name.
-    pub group: SubscriptionName,
-    /// The group's generation.
-    pub generation: Generation,
-    /// The member.
-    pub member: MemberId,
+/// Where a joining member runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// In a client, at the other end of a QUIC stream.
+    Remote(Claims),
+    /// In the leader's process. It has no claims and no heartbeat, and the log does not have it.
+    Hosted,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    pub(crate) session_timeout: Duration,
+    session_timeout: Duration,
     /// When the session expires. It does not while the member waits for its join or its leave to be stored.
-    pub(crate) expires_at: Duration,
+    expires_at: Duration,
     /// It was a member under a former leader, and has not ended its claims here. Nothing is dispatched meanwhile.
-    pub(crate) is_awaited: bool,
-    /// See [`crate::groups::hosted`].
-    pub(crate) is_hosted: bool,
+    is_awaited: bool,
+    is_hosted: bool,
     /// It has left, and waits until that is stored.
-    pub(crate) is_leaving: bool,
+    is_leaving: bool,
     /// It only finishes its jobs, and wants no assignment.
-    pub(crate) is_closing: bool,
+    is_closing: bool,
     /// Grows with each record that it gets. The member with the lowest turn is next, as in fair queueing.
-    pub(crate) turn: u64,
+    turn: u64,
     /// Its assignment, on shard 0 of an ordered group.
-    pub(crate) shards: ShardSet,
+    shards: ShardSet,
+    is_assignment_due: bool,
     /// `None` while it has no QUIC stream.
-    pub(crate) connection: Option<Connection>,
+    connection: Option<Connection>,
 }
 
 impl Member {
-    pub(crate) fn new(session_timeout: Duration) -> Self {
+    /// A member that was read from the log.
+    pub(super) fn awaited(session_timeout: Duration) -> Self {
         Self {
             session_timeout,
             expires_at: Duration::MAX,
-            is_awaited: false,
-            is_hosted: false,
-            is_leaving: false,
-            is_closing: false,
-            turn: 0,
-            shards: ShardSet::default(),
-            connection: None,
+            is_awaited: true,
+            ..Self::default()
         }
+    }
+
+    /// The member joins, for the first time or again. `turn` is the group's.
+    pub(super) fn connect(&mut self, id: ConsumerId, place: Place, session_timeout: Duration, turn: u64) {
+        let claims = match place {
+            Place::Remote(claims) => Some(claims),
+            Place::Hosted => None,
+        };
+        self.session_timeout = session_timeout;
+        self.expires_at = Duration::MAX;
+        self.is_hosted = place == Place::Hosted;
+        self.is_awaited &= !self.is_hosted;
+        self.is_leaving = false;
+        self.turn = self.turn.max(turn);
+        self.is_assignment_due = false;
+        self.connection = Some(Connection::new(id, claims));
+    }
+
+    /// Ends its QUIC stream. Its task is woken to find that out.
+    pub(super) fn disconnect(&mut self, context: &mut Context<'_>) -> Option<Connection> {
+        self.wake(context);
+        self.connection.take()
+    }
+
+    pub(crate) const fn connection(&self) -> Option<&Connection> {
+        self.connection.as_ref()
+    }
+
+    pub(crate) const fn connection_mut(&mut self) -> Option<&mut Connection> {
+        self.connection.as_mut()
     }
 
     /// Whether it has joined this leader and has not left.
     pub(crate) const fn is_present(&self) -> bool {
         !self.is_leaving && (!self.is_awaited || self.connection.is_some())
+    }
+
+    pub(super) const fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    pub(crate) const fn is_hosted(&self) -> bool {
+        self.is_hosted
+    }
+
+    pub(crate) const fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    /// Whether its session has not begun to count.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.expires_at == Duration::MAX
     }
 
     /// Whether it has been silent for half of its session timeout.
@@ -83,195 +117,135 @@ impl Member {
     }
 
     pub(crate) fn has_key_order(&self) -> bool {
-        self.connection
-            .as_ref()
-            .is_some_and(|connection| connection.has_key_order)
+        self.connection().is_some_and(Connection::has_key_order)
     }
 
     /// Whether it can be given more records now.
     pub(crate) fn has_capacity(&self) -> bool {
-        self.connection.as_ref().is_some_and(|connection| {
-            let left = connection.credit_left();
-            left.records > 0 && left.bytes > 0 && !connection.outbox.is_full
-        })
+        self.connection().is_some_and(Connection::has_capacity)
+    }
+
+    pub(super) const fn turn(&self) -> u64 {
+        self.turn
+    }
+
+    pub(super) const fn session_timeout(&self) -> Duration {
+        self.session_timeout
+    }
+
+    pub(super) const fn expires_at(&self) -> Duration {
+        self.expires_at
+    }
+
+    pub(crate) fn renew_session(&mut self, timer: &mut Timer) {
+        if !self.is_leaving && !self.is_hosted {
+            self.expires_at = timer.now() + self.session_timeout;
+            timer.end_by(self.expires_at);
+        }
+    }
+
+    /// Begins the session of a member that was read from the log.
+    pub(super) fn await_return(&mut self, now: Duration) {
+        self.expires_at = now + RECONNECT_GRACE + self.session_timeout;
+    }
+
+    /// Another member has found this leader, so this one needs no more than its session timeout.
+    pub(super) fn end_grace(&mut self, timer: &mut Timer) {
+        if self.connection.is_none() {
+            self.expires_at = self.expires_at.min(timer.now() + self.session_timeout);
+            timer.end_by(self.expires_at);
+        }
+    }
+
+    /// Returns whether this is the first credit of its QUIC stream, which ends its claims.
+    pub(crate) fn set_credit(&mut self, credit: MemberCredit) -> bool {
+        let Some(connection) = self.connection.as_mut().filter(|_| !self.is_leaving) else {
+            return false;
+        };
+        connection.set_credit(credit);
+        let is_first = connection.end_claims();
+        self.is_awaited &= !is_first;
+        is_first
+    }
+
+    /// It stays in the table until its QUIC stream ends, to learn that its acks are stored.
+    pub(crate) fn leave(&mut self, context: &mut Context<'_>) {
+        self.is_leaving = true;
+        self.is_awaited = false;
+        self.expires_at = Duration::MAX;
+        self.wake(context);
+    }
+
+    /// See [`Connection::give_records`]. `turn` is that of the member that has last got records.
+    pub(super) fn give_records(&mut self, jobs: Dispatched, turn: &mut u64) -> Option<Range<Offset>> {
+        let given = self.connection.as_mut()?.give_records(jobs)?;
+        *turn = self.turn.max(*turn);
+        self.turn = self.turn.max(turn.saturating_sub(MAX_CATCH_UP)) + given.start.distance_to(given.end);
+        Some(given)
+    }
+
+    /// Agrees to the key order that it has asked for, at a moment when no round of its is under way.
+    pub(crate) fn grant_key_order(&mut self, are_records_held: bool, context: &mut Context<'_>) {
+        if let Some(connection) = &mut self.connection
+            && connection.grant_key_order(are_records_held, self.session_timeout)
+        {
+            self.wake(context);
+        }
+    }
+
+    /// Adds a status to the frames if one is due. Returns whether the member has left, and that is stored.
+    pub(crate) fn add_status(
+        &mut self,
+        frames: &mut Frames,
+        of_group: GroupStatus,
+        is_all_stored: bool,
+    ) -> bool {
+        let Some(connection) = &mut self.connection else {
+            return false;
+        };
+        let status = connection.status_mut();
+        status.add_to(frames, of_group, is_all_stored, self.is_leaving)
+    }
+
+    pub(crate) const fn shards(&self) -> &ShardSet {
+        &self.shards
+    }
+
+    pub(crate) const fn wants_shards(&self) -> bool {
+        !self.is_leaving && !self.is_closing
+    }
+
+    /// From now on it only finishes its jobs.
+    pub(crate) const fn begin_closing(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Takes its shards without telling it.
+    pub(crate) fn drop_shards(&mut self) {
+        self.shards = ShardSet::default();
+    }
+
+    pub(crate) fn assign(&mut self, shards: ShardSet, context: &mut Context<'_>) {
+        self.is_assignment_due |= self.shards != shards;
+        self.shards = shards;
+        if self.is_assignment_due {
+            self.wake(context);
+        }
+    }
+
+    /// It is told its assignment even if that has not changed.
+    pub(crate) const fn repeat_assignment(&mut self) {
+        self.is_assignment_due = true;
+    }
+
+    /// Its shards, if it has to be told them.
+    pub(crate) fn take_assignment(&mut self) -> Option<ShardSet> {
+        (!self.is_leaving && mem::take(&mut self.is_assignment_due)).then(|| self.shards.clone())
     }
 
     pub(crate) fn wake(&mut self, context: &mut Context<'_>) {
-        self.wake_by(Duration::ZERO, context);
-    }
-
-    /// Wakes its task, unless that polls by `deadline` anyway.
-    pub(crate) fn wake_by(&mut self, deadline: Duration, context: &mut Context<'_>) {
-        if let Some(connection) = &mut self.connection
-            && deadline < connection.polls_at
-        {
-            connection.polls_at = Duration::ZERO;
-            context.effects.push(Effect::WakeMember(connection.id));
+        if let Some(connection) = &mut self.connection {
+            connection.wake_by(Duration::ZERO, context);
         }
-    }
-}
-
-/// What the settlements at the beginning of a QUIC stream refer to. The first credit ends this phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Claims {
-    /// The member does not resume.
-    None,
-    /// To records that this shard has dispatched, possibly under a former leader.
-    Valid,
-    /// To another incarnation of the shard. They are ignored.
-    Stale,
-}
-
-/// The state of a member's QUIC stream.
-#[derive(Clone, Debug)]
-pub(crate) struct Connection {
-    pub(crate) id: ConsumerId,
-    session_timeout: Duration,
-    /// `None` after the first credit.
-    pub(crate) claims: Option<Claims>,
-    pub(crate) options: MemberOptions,
-    /// The shard has agreed to key order.
-    pub(crate) has_key_order: bool,
-    pub(crate) stuck_key: StuckKey,
-    pub(crate) credit: MemberCredit,
-    /// What was dispatched against the credit. Its bytes are estimates until the caller has reported what it sent.
-    pub(crate) used: MemberCredit,
-    pub(crate) outbox: Outbox,
-    /// The gap of the last poll. The next poll shows that it was written.
-    pub(crate) gap_in_write: Option<Range<Offset>>,
-    pub(crate) unconfirmed_gap: UnconfirmedGap,
-    /// The number of its gap frames.
-    pub(crate) gaps_sent: u64,
-    /// `fetch isolated` frames without a response.
-    pub(crate) fetches: u64,
-    pub(crate) last_fetch: FetchIsolated,
-    pub(crate) is_assignment_due: bool,
-    /// The number of its settle and reply frames.
-    pub(crate) settles: u64,
-    /// How many of its changes are synced. Each settle or reply frame is one change, and so is its leave.
-    pub(crate) stored: u64,
-    /// The end of a control batch that is not synced yet, and the number of its changes in that batch.
-    pub(crate) in_write: Option<(Offset, u64)>,
-    /// Its postponements whose storing is deferred: the number of frames before each, and when it ends. Both rise.
-    deferred: VecDeque<(u64, Duration)>,
-    /// The status as the member knows it, and when the last status frame was sent.
-    pub(crate) told: GroupStatus,
-    pub(crate) told_at: Option<Duration>,
-    /// Its task polls by this time without being woken.
-    pub(crate) polls_at: Duration,
-}
-
-impl Connection {
-    pub(crate) fn new(id: ConsumerId, claims: Claims, session_timeout: Duration) -> Self {
-        Self {
-            id,
-            session_timeout,
-            claims: Some(claims),
-            options: MemberOptions::default(),
-            has_key_order: false,
-            stuck_key: StuckKey::default(),
-            credit: MemberCredit::default(),
-            used: MemberCredit::default(),
-            outbox: Outbox::default(),
-            gap_in_write: None,
-            unconfirmed_gap: UnconfirmedGap::default(),
-            gaps_sent: 0,
-            fetches: 0,
-            last_fetch: FetchIsolated::default(),
-            is_assignment_due: false,
-            settles: 0,
-            stored: 0,
-            in_write: None,
-            deferred: VecDeque::new(),
-            told: GroupStatus::default(),
-            told_at: None,
-            polls_at: Duration::ZERO,
-        }
-    }
-
-    pub(crate) const fn credit_left(&self) -> MemberCredit {
-        MemberCredit {
-            records: self.credit.records.saturating_sub(self.used.records),
-            bytes: self.credit.bytes.saturating_sub(self.used.bytes),
-        }
-    }
-
-    /// The current settle frame has a postponement that a crash may undo. It does not count as stored until that has ended, so
-    /// that the member would send it again.
-    pub(crate) fn withhold_confirmation(&mut self, until: Duration) {
-        // Whole seconds keep the list short.
-        let until = Duration::from_secs(until.as_secs() + 1);
-        if self.deferred.back().is_none_or(|(_, last)| *last < until) {
-            self.deferred.push_back((self.settles, until));
-        }
-    }
-
-    pub(crate) fn forget_ended_postponements(&mut self, now: Duration) {
-        while self.deferred.pop_front_if(|(_, until)| *until <= now).is_some() {}
-    }
-
-    /// Lets the deferred postponements count as stored with the next entry, which has to have them. Returns whether there are any.
-    pub(crate) fn await_deferred_postponements(&mut self) -> bool {
-        let Some(&(frames, _)) = self.deferred.front() else {
-            return false;
-        };
-        self.deferred.clear();
-        self.stored = self.stored.min(frames);
-        self.in_write = None;
-        true
-    }
-
-    /// The member's own status, from that of its group.
-    pub(crate) fn status(&self, of_group: GroupStatus) -> GroupStatus {
-        let frames = self.deferred.front().map_or(self.settles, |(frames, _)| *frames);
-        GroupStatus {
-            stored: self.stored.min(frames),
-            ..of_group
-        }
-    }
-
-    /// When the member has to be sent a status.
-    pub(crate) fn status_due_at(&self, of_group: GroupStatus) -> Duration {
-        let status = self.status(of_group);
-        let due_at = match self.told_at {
-            None => Duration::ZERO,
-            Some(_) if (status.isolated > 0) != (self.told.isolated > 0) => Duration::ZERO,
-            Some(last) if (status.backlog > 0) != (self.told.backlog > 0) => last + BACKLOG_INTERVAL,
-            Some(last) if status.stored != self.told.stored => last + STORED_INTERVAL,
-            Some(last) => last + STATUS_INTERVAL,
-        };
-        // A member with key order begins jobs only while it hears from the shard.
-        let heartbeat = self.told_at.filter(|_| self.has_key_order);
-        heartbeat.map_or(due_at, |last| {
-            due_at.min(last + BACKLOG_INTERVAL.max(self.session_timeout / 4))
-        })
-    }
-}
-
-/// What was dispatched to a member and waits for its task: one `jobs` frame, or one gap.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Outbox {
-    pub(crate) jobs: Vec<Dispatched>,
-    pub(crate) gap: Option<Gap>,
-    /// The frames of key order and handovers, which precede the jobs.
-    pub(crate) notices: Vec<Frame>,
-    /// The plain length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
-    whole_bytes: usize,
-    is_full: bool,
-}
-
-impl Outbox {
-    /// Makes space for records of a batch of this plain length. Returns false if the outbox has to be emptied first.
-    pub(crate) fn reserve(&mut self, batch_len: usize) -> bool {
-        self.whole_bytes += batch_len;
-        let fits = self.jobs.is_empty() || self.whole_bytes <= USUAL_JOBS_BYTES;
-        self.is_full = self.whole_bytes >= USUAL_JOBS_BYTES || self.jobs.len() + 1 >= MAX_JOB_BATCHES;
-        fits
-    }
-
-    /// Like [`Self::reserve`], for a gap.
-    pub(crate) fn reserve_for_gap(&mut self) -> bool {
-        self.is_full = true;
-        self.jobs.is_empty()
     }
 }

@@ -9,18 +9,18 @@ use felix_wire::{Batch, Cutter, Offset, PlainBatch};
 #[derive(Debug)]
 pub struct PartlyFailedBatch {
     /// The offsets for which the group keeps the batch.
-    pub(crate) range: Range<Offset>,
+    pub(super) range: Range<Offset>,
     /// Those of the failed records, in their order.
-    pub(crate) failed: Vec<Range<Offset>>,
-    pub(crate) batch: Batch,
+    pub(super) failed: Vec<Range<Offset>>,
+    pub(super) batch: Batch,
 }
 
 /// The failed records of a [`PartlyFailedBatch`] in a batch of their own, which is smaller.
 #[derive(Debug)]
 pub struct FailedRecords {
     /// The offsets for which the group keeps the whole batch.
-    pub(crate) range: Range<Offset>,
-    pub(crate) batch: Batch,
+    pub(super) range: Range<Offset>,
+    pub(super) batch: Batch,
 }
 
 impl PartlyFailedBatch {

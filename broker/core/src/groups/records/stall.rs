@@ -14,7 +14,7 @@ pub struct StallLimit {
 
 impl StallLimit {
     /// The bytes that a group has to acknowledge within the timeout.
-    pub(crate) fn min_bytes(self) -> u64 {
+    pub(super) fn min_bytes(self) -> u64 {
         let millis = u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX);
         millis.saturating_mul(self.min_throughput) / 1000
     }
@@ -22,19 +22,19 @@ impl StallLimit {
 
 /// Measures one group's throughput while it blocks publishers.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Stall {
+pub(super) struct Stall {
     since: Option<Duration>,
     /// The plain bytes of the batches that were acknowledged since then.
     acknowledged: u64,
 }
 
 impl Stall {
-    pub(crate) const fn count(&mut self, bytes: u64) {
+    pub(super) const fn count(&mut self, bytes: u64) {
         self.acknowledged = self.acknowledged.saturating_add(bytes);
     }
 
     /// Whether the timeout has expired. `limit` is `None` while the group blocks nobody.
-    pub(crate) fn has_expired(&mut self, limit: Option<StallLimit>, now: Duration) -> bool {
+    pub(super) fn has_expired(&mut self, limit: Option<StallLimit>, now: Duration) -> bool {
         let measured = limit.zip(self.since);
         if measured.is_some_and(|(limit, since)| now.saturating_sub(since) < limit.timeout) {
             return false;

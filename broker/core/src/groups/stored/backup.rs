@@ -6,11 +6,13 @@ use core::time::Duration;
 
 use felix_wire::{GroupKind, Nanos, Offset, SubscriptionName};
 
-use super::entry::{Entry, Replacement, ScheduleChanges};
-use crate::groups::clocks::since_1970;
-use crate::groups::ledger::runs::{Run, State};
-use crate::groups::ledger::schedule::{Scheduled, ScheduledRange};
-use crate::groups::{Groups, Users};
+use super::entry::{Entry, time_of_delays, wall_time};
+use crate::groups::{
+    Groups, Users,
+    clocks::since_1970,
+    header::Origin,
+    ledger::{LedgerEntry, Replacement, Run, ScheduleChanges, Scheduled, ScheduledRange, State},
+};
 use crate::restore::{BEGINNING, GENERATION};
 
 /// The runs in a page of an ordered group. Only a redrive of very many records gives it more.
@@ -67,32 +69,33 @@ impl Groups {
         max_runs: usize,
     ) -> Option<(UnfinishedJobs, bool)> {
         let group = self.groups.get(name)?;
-        let mut page = offsets.start..offsets.end.min(group.next).max(offsets.start);
-        let max_runs = if group.is_ordered() {
+        let (queue, order) = (group.queue(), group.order());
+        let runs = queue.runs();
+        let mut page = offsets.start..offsets.end.min(queue.ledger.next()).max(offsets.start);
+        let max_runs = if order.is_some() {
             MAX_ORDERED_RUNS
         } else {
             max_runs
         };
         // The first dispatch will undo the acks after the position, but a restored group would trust them.
-        let doubts_acks = group.last_holder.is_none() && group.handover.may_lack_acks;
-        if group.is_ordered()
-            && doubts_acks
-            && let Some((first, _)) = group.runs.first_from(Offset::ZERO)
+        if order.is_some_and(|order| order.will_undo_acks(queue))
+            && let Some((first, _)) = runs.first_from(Offset::ZERO)
         {
             page.end = first.end.clamp(page.start, page.end);
         }
-        let left_out = group.runs.within(page.clone()).nth(max_runs);
+        let left_out = runs.within(page.clone()).nth(max_runs);
         if let Some((offsets, _)) = &left_out {
             page.end = offsets.start;
         }
-        let stored = group.replacement(page.clone(), self.clocks, group.wall_time(self.clocks));
-        let scheduled = group.schedule.within(page.clone());
+        let time = wall_time(queue, self.clocks);
+        let stored = Replacement::new(runs, page.clone(), time, time_of_delays(queue, self.clocks, time));
+        let scheduled = queue.ledger.schedule().within(page.clone());
         let jobs = UnfinishedJobs {
             end: page.end,
             runs: stored
                 .runs
                 .into_iter()
-                .map(|run| JobRun::of(run, group.config.kind))
+                .map(|run| JobRun::of(run, order.is_some()))
                 .collect(),
             scheduled: scheduled
                 .filter_map(|range| ScheduledJobs::part_of(range, &page))
@@ -123,7 +126,7 @@ fn is_ordered<'a>(ranges: impl Iterator<Item = &'a Range<Offset>>, within: &Rang
 }
 
 impl JobRun {
-    fn of((offsets, run): (Range<Offset>, Run), kind: GroupKind) -> Self {
+    fn of((offsets, run): (Range<Offset>, Run), is_ordered: bool) -> Self {
         let due = match run.state {
             State::Delayed(until) | State::Postponed(until) => until,
             State::Ready | State::Due | State::Held(_) => Duration::ZERO,
@@ -133,7 +136,7 @@ impl JobRun {
             failures: run.failures,
             due_ms: u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
             // The redriven records of an ordered group are due too, but such a group cannot be restored with postponed jobs.
-            is_postponed: kind == GroupKind::Shared && matches!(run.state, State::Postponed(_) | State::Due),
+            is_postponed: !is_ordered && matches!(run.state, State::Postponed(_) | State::Due),
         }
     }
 
@@ -189,38 +192,39 @@ fn part_within(offsets: &Range<Offset>, bounds: &Range<Offset>) -> Option<Range<
 
 impl Entry {
     /// A group from a backup, which has no members, and gets all records from `position` on.
-    pub(super) const fn restored(kind: GroupKind, users: Users, position: Offset, now: Nanos) -> Self {
+    pub(super) fn restored(kind: GroupKind, users: Users, position: Offset, now: Nanos) -> Self {
         Self {
             is_whole: true,
             generation: GENERATION,
             kind,
             users,
-            resets: 0,
             has_passed_cuts: false,
-            time: since_1970(now),
-            open: position..position,
-            begins_at: Some(BEGINNING),
-            first_horizon: Offset::ZERO,
-            cutoff: Offset::ZERO,
+            origin: Origin {
+                begins_at: Some(BEGINNING),
+                ..Origin::default()
+            },
             gap: None,
             members: Vec::new(),
-            schedule: None,
-            replacements: Vec::new(),
+            ledger: LedgerEntry {
+                time: since_1970(now),
+                open: position..position,
+                ..LedgerEntry::default()
+            },
         }
     }
 
     /// Gives a restored group those of its `jobs` that a log has which ends at `end`.
     pub(super) fn restore_jobs(&mut self, jobs: &UnfinishedJobs, end: Offset) {
-        self.open.end = jobs.end.min(end);
-        self.replacements = Vec::from([Replacement {
-            range: self.open.clone(),
+        self.ledger.open.end = jobs.end.min(end);
+        self.ledger.replacements = Vec::from([Replacement {
+            range: self.ledger.open.clone(),
             runs: jobs.runs.iter().filter_map(|run| run.stored_below(end)).collect(),
         }]);
         let ranges = Vec::from_iter(jobs.scheduled.iter().filter_map(|range| range.stored_below(end)));
         if !ranges.is_empty() {
-            self.schedule = Some(ScheduleChanges {
+            self.ledger.schedule = Some(ScheduleChanges {
                 follows: Offset::ZERO,
-                replaced: Vec::from([self.open.clone()]),
+                replaced: Vec::from([self.ledger.open.clone()]),
                 ranges,
             });
         }

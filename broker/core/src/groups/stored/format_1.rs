@@ -6,10 +6,12 @@ use core::time::Duration;
 use bytes::Buf;
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Offset};
 
-use super::entry::{Entry, Replacement, delayed_until};
-use crate::groups::Users;
-use crate::groups::group::session::losses::ISOLATED_AT;
-use crate::groups::ledger::runs::Run;
+use super::entry::Entry;
+use crate::groups::{
+    header::Origin,
+    ledger::{ISOLATED_AT, LedgerEntry, Replacement, Run, delayed_until},
+    users::Users,
+};
 
 /// The last byte of a run, if the run stands for a gap that no member has confirmed.
 const GAP_RUN: u8 = 2;
@@ -59,19 +61,19 @@ pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {
         generation,
         kind,
         users: Users::Felix,
-        resets: 0,
         has_passed_cuts: false,
-        time,
-        begins_at: None,
-        first_horizon: Offset::ZERO,
-        cutoff: Offset::ZERO,
+        origin: Origin::default(),
         gap,
         members,
-        schedule: None,
-        replacements: Vec::from([Replacement {
-            range: open.clone(),
-            runs,
-        }]),
-        open,
+        ledger: LedgerEntry {
+            resets: 0,
+            time,
+            schedule: None,
+            replacements: Vec::from([Replacement {
+                range: open.clone(),
+                runs,
+            }]),
+            open,
+        },
     })
 }

@@ -7,11 +7,17 @@ use core::time::Duration;
 use bytes::{Buf, BufMut};
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 
-use super::entry::{Entry, REMOVED, Replacement, ScheduleChanges, delay_ms, delayed_until, postponed_until};
-use crate::groups::Users;
-use crate::groups::clocks::{since_1970, to_nanos};
-use crate::groups::ledger::runs::{Run, State};
-use crate::groups::ledger::schedule::{Scheduled, ScheduledRange};
+use super::entry::Entry;
+use crate::groups::{
+    clocks::{since_1970, to_nanos},
+    header::Origin,
+    ledger::{
+        LedgerEntry, Replacement, Run, ScheduleChanges, Scheduled, ScheduledRange, State, delay_ms,
+        delayed_until, postponed_until,
+    },
+    members::REMOVED,
+    users::Users,
+};
 
 // The flags of an entry.
 const IS_WHOLE: u8 = 1;
@@ -50,19 +56,19 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_u8(
         flag(entry.is_whole, IS_WHOLE)
-            | flag(entry.begins_at.is_some(), HAS_BEGINNING)
+            | flag(entry.origin.begins_at.is_some(), HAS_BEGINNING)
             | flag(entry.gap.is_some(), HAS_GAP)
             | flag(entry.users != Users::Felix, HAS_SHARE_CONSUMERS)
             | flag(entry.users == Users::ShareConsumers, LACKS_FELIX_MEMBERS)
             | flag(entry.has_passed_cuts, HAS_PASSED_CUTS)
-            | flag(entry.schedule.is_some(), HAS_SCHEDULE),
+            | flag(entry.ledger.schedule.is_some(), HAS_SCHEDULE),
     );
     out.put_u8(entry.kind.to_wire());
-    out.put_u64_le(to_nanos(entry.time).0);
+    out.put_u64_le(to_nanos(entry.ledger.time).0);
     put_varint(&mut out, entry.generation.0);
-    put_varint(&mut out, entry.resets);
-    put_range(&mut out, Offset::ZERO, &entry.open);
-    if let Some(time) = entry.begins_at {
+    put_varint(&mut out, entry.ledger.resets);
+    put_range(&mut out, Offset::ZERO, &entry.ledger.open);
+    if let Some(time) = entry.origin.begins_at {
         out.put_u64_le(time.0);
     }
     if let Some((range, reason)) = &entry.gap {
@@ -72,11 +78,11 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     let mut members = Vec::new();
     // The first horizon is stored as the id of a removed member. A whole entry has no member to remove, so that is unambiguous.
     // A cutoff precedes it in the same shape.
-    if entry.cutoff > Offset::ZERO {
-        members.push((MemberId(entry.cutoff.0.into()), REMOVED));
+    if entry.origin.cutoff > Offset::ZERO {
+        members.push((MemberId(entry.origin.cutoff.0.into()), REMOVED));
     }
-    if entry.first_horizon.max(entry.cutoff) > Offset::ZERO {
-        members.push((MemberId(entry.first_horizon.0.into()), REMOVED));
+    if entry.origin.first_horizon.max(entry.origin.cutoff) > Offset::ZERO {
+        members.push((MemberId(entry.origin.first_horizon.0.into()), REMOVED));
     }
     members.extend(&entry.members);
     put_varint(&mut out, members.len() as u64);
@@ -84,18 +90,18 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
         out.put_u128_le(id.0);
         put_varint(&mut out, (*session_timeout_ms).into());
     }
-    if let Some(changes) = &entry.schedule {
-        put_schedule(&mut out, entry.open.start, changes);
+    if let Some(changes) = &entry.ledger.schedule {
+        put_schedule(&mut out, entry.ledger.open.start, changes);
     }
-    let mut end = entry.open.start;
-    for Replacement { range, runs } in &entry.replacements {
+    let mut end = entry.ledger.open.start;
+    for Replacement { range, runs } in &entry.ledger.replacements {
         put_range(&mut out, end, range);
         put_varint(&mut out, runs.len() as u64);
         end = range.start;
         for (range, run) in runs {
             put_range(&mut out, end, range);
             put_varint(&mut out, run.failures.into());
-            put_varint(&mut out, delay_ms(run.state, entry.time).into());
+            put_varint(&mut out, delay_ms(run.state, entry.ledger.time).into());
             let is_postponed = matches!(run.state, State::Postponed(_) | State::Due);
             out.put_u8(
                 run.losses.min(LOSSES)
@@ -112,25 +118,26 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
 pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
     let bytes = &mut bytes;
     let flags = bytes.try_get_u8().ok()?;
+    let kind = GroupKind::from_wire(bytes.try_get_u8().ok()?)?;
+    let time = since_1970(Nanos(bytes.try_get_u64_le().ok()?));
     let mut entry = Entry {
         is_whole: flags & IS_WHOLE != 0,
-        kind: GroupKind::from_wire(bytes.try_get_u8().ok()?)?,
+        kind,
         users: users_of(flags),
-        time: since_1970(Nanos(bytes.try_get_u64_le().ok()?)),
         generation: Generation(take_varint(bytes)?),
-        resets: take_varint(bytes)?,
         has_passed_cuts: flags & HAS_PASSED_CUTS != 0,
-        open: take_range(bytes, Offset::ZERO)?,
-        begins_at: None,
-        first_horizon: Offset::ZERO,
-        cutoff: Offset::ZERO,
+        origin: Origin::default(),
         gap: None,
         members: Vec::new(),
-        schedule: None,
-        replacements: Vec::new(),
+        ledger: LedgerEntry {
+            resets: take_varint(bytes)?,
+            time,
+            open: take_range(bytes, Offset::ZERO)?,
+            ..LedgerEntry::default()
+        },
     };
     if flags & HAS_BEGINNING != 0 {
-        entry.begins_at = Some(Nanos(bytes.try_get_u64_le().ok()?));
+        entry.origin.begins_at = Some(Nanos(bytes.try_get_u64_le().ok()?));
     }
     if flags & HAS_GAP != 0 {
         let range = take_range(bytes, Offset::ZERO)?;
@@ -140,27 +147,27 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         let id = MemberId(bytes.try_get_u128_le().ok()?);
         match take_u32(bytes)? {
             REMOVED if entry.is_whole => {
-                entry.cutoff = entry.first_horizon;
-                entry.first_horizon = Offset(id.0.try_into().ok()?);
+                entry.origin.cutoff = entry.origin.first_horizon;
+                entry.origin.first_horizon = Offset(id.0.try_into().ok()?);
             }
             session_timeout_ms => entry.members.push((id, session_timeout_ms)),
         }
     }
     if flags & HAS_SCHEDULE != 0 {
-        entry.schedule = Some(take_schedule(bytes, &entry.open)?);
+        entry.ledger.schedule = Some(take_schedule(bytes, &entry.ledger.open)?);
     }
-    let mut end = entry.open.start;
+    let mut end = entry.ledger.open.start;
     while !bytes.is_empty() {
-        let range = take_range(bytes, end).filter(|range| range.end <= entry.open.end)?;
+        let range = take_range(bytes, end).filter(|range| range.end <= entry.ledger.open.end)?;
         let mut runs = Vec::new();
         end = range.start;
         for _ in 0..take_varint(bytes)? {
             let part = take_range(bytes, end).filter(|part| part.end <= range.end)?;
             end = part.end;
-            runs.push((part, take_run(bytes, entry.time)?));
+            runs.push((part, take_run(bytes, entry.ledger.time)?));
         }
         end = range.end;
-        entry.replacements.push(Replacement { range, runs });
+        entry.ledger.replacements.push(Replacement { range, runs });
     }
     Some(entry)
 }
@@ -273,8 +280,6 @@ fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::group::Group;
-    use crate::groups::kind::order::AncestorWait;
 
     /// Written by hand from `docs/internals/log.md`.
     const SAMPLE: &[u8] = &[
@@ -302,19 +307,23 @@ mod tests {
             generation: Generation(3),
             kind: GroupKind::Ordered,
             users: Users::Felix,
-            resets: 2,
             has_passed_cuts: false,
-            time: Duration::from_secs(1),
-            open: range(300, 320),
-            begins_at: Some(Nanos(7)),
-            first_horizon: Offset::ZERO,
-            cutoff: Offset::ZERO,
+            origin: Origin {
+                begins_at: Some(Nanos(7)),
+                first_horizon: Offset::ZERO,
+                cutoff: Offset::ZERO,
+            },
             gap: Some((range(5, 9), GapReason::from_wire(1))),
             members: Vec::from([(MemberId(9), 3000)]),
-            schedule: None,
-            replacements: replacements
-                .map(|(range, runs)| Replacement { range, runs })
-                .into(),
+            ledger: LedgerEntry {
+                resets: 2,
+                time: Duration::from_secs(1),
+                open: range(300, 320),
+                schedule: None,
+                replacements: replacements
+                    .map(|(range, runs)| Replacement { range, runs })
+                    .into(),
+            },
         };
         assert_eq!(encode(&entry), SAMPLE);
         assert_eq!(decode(SAMPLE), Some(entry.clone()));
@@ -336,7 +345,10 @@ mod tests {
             1, 44, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // the first horizon
         ];
         let entry = decode(bytes).unwrap();
-        assert_eq!((entry.first_horizon, entry.members.len()), (Offset(300), 0));
+        assert_eq!(
+            (entry.origin.first_horizon, entry.members.len()),
+            (Offset(300), 0)
+        );
         assert_eq!(encode(&entry), bytes);
     }
 
@@ -348,7 +360,10 @@ mod tests {
             0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // no first horizon
         ];
         let entry = decode(bytes).unwrap();
-        assert_eq!((entry.cutoff, entry.first_horizon), (Offset(300), Offset::ZERO));
+        assert_eq!(
+            (entry.origin.cutoff, entry.origin.first_horizon),
+            (Offset(300), Offset::ZERO)
+        );
         assert_eq!(encode(&entry), bytes);
     }
 
@@ -362,7 +377,7 @@ mod tests {
         ] {
             let bytes = [&SAMPLE[..SAMPLE.len() - 1], &[last]].concat();
             let entry = decode(&bytes).unwrap();
-            let run = entry.replacements[1].runs[0].1;
+            let run = entry.ledger.replacements[1].runs[0].1;
             assert_eq!((run.state, run.is_redriven, run.losses), (state, is_redriven, 0));
             assert_eq!(encode(&entry), bytes);
         }
@@ -394,8 +409,11 @@ mod tests {
                 records: 6,
             }]),
         };
-        assert_eq!(entry.schedule, Some(changes));
-        assert_eq!(entry.replacements, decode(SAMPLE).unwrap().replacements);
+        assert_eq!(entry.ledger.schedule, Some(changes));
+        assert_eq!(
+            entry.ledger.replacements,
+            decode(SAMPLE).unwrap().ledger.replacements
+        );
         assert_eq!(encode(&entry), with_schedule());
     }
 
@@ -406,10 +424,11 @@ mod tests {
             let mut bytes = sample.clone();
             bytes[at] = byte;
             for entry in [&bytes[..], &bytes[..at]].into_iter().filter_map(decode) {
-                let former = decode(SAMPLE).map(|sample| Group::with_entry(None, sample));
-                let group = Group::with_entry(former, entry);
-                assert_eq!(group.runs.first_from(group.next), None);
-                assert!(!group.schedule.overlaps(group.next..Offset(u64::MAX)));
+                let former = decode(SAMPLE).map(|sample| sample.apply_to(None));
+                let group = entry.apply_to(former);
+                let ledger = &group.queue().ledger;
+                assert_eq!(ledger.runs().first_from(ledger.next()), None);
+                assert!(!ledger.schedule().overlaps(ledger.next()..Offset(u64::MAX)));
             }
         }
     }
@@ -419,11 +438,11 @@ mod tests {
         let bytes = [&[6 | 128], &SAMPLE[1..]].concat();
         let entry = decode(&bytes).unwrap();
         assert_eq!(encode(&entry), bytes);
-        let group = Group::with_entry(None, entry);
-        assert_eq!(group.ancestor_wait, AncestorWait::Over);
+        let group = entry.apply_to(None);
+        assert!(group.queue().header.has_passed_cuts());
         let mut after_reset = decode(SAMPLE).unwrap();
-        after_reset.resets += 1;
-        let group = Group::with_entry(Some(group), after_reset);
-        assert_eq!(group.ancestor_wait, AncestorWait::NotBegun);
+        after_reset.ledger.resets += 1;
+        let group = after_reset.apply_to(Some(group));
+        assert!(!group.queue().header.has_passed_cuts());
     }
 }

@@ -6,64 +6,89 @@
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use felix_wire::{MemberId, ShardId, ShardSet};
+use felix_wire::{Assignment, Generation, MemberId, ShardId, ShardSet};
 
-use crate::groups::group::{Context, Group};
-use crate::groups::members::member::Member;
+use crate::groups::{context::Context, members::Members};
+use crate::shard::ShardConfig;
 
-impl Group {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Assignments {
+    /// On shard 0, the number of shards of the stream. Otherwise 0.
+    shards: u32,
+    generation: u64,
+}
+
+impl Assignments {
+    /// A member has joined. If this is shard 0, it will be told its part of the stream's `shards`.
+    pub(crate) fn begin(&mut self, members: &mut Members, id: MemberId, shard: &ShardConfig, shards: u32) {
+        if shard.shard != ShardId(0) {
+            return;
+        }
+        self.shards = shards;
+        // The term is the upper half of the generation, so generations also rise when the leader changes.
+        self.generation = self.generation.max(shard.term.0 << 32 | 1);
+        if let Some(member) = members.get_mut(id) {
+            member.repeat_assignment();
+        }
+    }
+
     /// Gives a member that is new to this leader the shards that it says it had.
-    pub(crate) fn resume_assignment(&mut self, id: MemberId, former: &ShardSet, context: &mut Context<'_>) {
-        let count = self.shards_to_assign;
-        let former: ShardSet = former.iter().filter(|shard| shard.0 < count).collect();
+    pub(crate) fn resume(
+        &mut self,
+        members: &mut Members,
+        id: MemberId,
+        former: &ShardSet,
+        context: &mut Context<'_>,
+    ) {
+        let former: ShardSet = former.iter().filter(|shard| shard.0 < self.shards).collect();
         if former.is_empty() {
             return;
         }
-        self.assignment_generation += 1;
-        for (other, member) in &mut self.members {
-            let shards = if *other == id {
+        self.generation += 1;
+        for (other, member) in members.iter_mut() {
+            let shards = if other == id {
                 former.clone()
             } else {
-                member
-                    .shards
-                    .iter()
-                    .filter(|shard| !former.contains(*shard))
-                    .collect()
+                let own = member.shards().iter();
+                own.filter(|shard| !former.contains(*shard)).collect()
             };
-            assign(member, shards, context);
+            member.assign(shards, context);
         }
     }
 
     /// Evens out the assignment. A new leader first waits until the former members have said what they had.
-    pub(crate) fn rebalance(&mut self, context: &mut Context<'_>) {
-        if self.shards_to_assign == 0 || self.awaits_claims() {
+    pub(crate) fn rebalance(&mut self, members: &mut Members, context: &mut Context<'_>) {
+        if self.shards == 0 || members.await_claims() {
             return;
         }
-        let stays = |member: &Member| !member.is_leaving && !member.is_closing;
-        for member in self.members.values_mut().filter(|member| !stays(member)) {
-            member.shards = ShardSet::default();
+        let mut staying = Vec::new();
+        for (_, member) in members.iter_mut() {
+            if member.wants_shards() {
+                staying.push(member);
+            } else {
+                member.drop_shards();
+            }
         }
-        let mut members = Vec::from_iter(self.members.values_mut().filter(|member| stays(member)));
         // The members with the most shards keep the larger shares.
-        members.sort_by_cached_key(|member| Reverse(member.shards.len()));
-        let balanced = balance(members.iter().map(|member| &member.shards), self.shards_to_assign);
+        staying.sort_by_cached_key(|member| Reverse(member.shards().len()));
+        let balanced = balance(staying.iter().map(|member| member.shards()), self.shards);
         let mut has_changed = false;
-        for (member, shards) in members.into_iter().zip(balanced) {
-            has_changed |= member.shards != shards;
-            assign(member, shards, context);
+        for (member, shards) in staying.into_iter().zip(balanced) {
+            has_changed |= *member.shards() != shards;
+            member.assign(shards, context);
         }
-        self.assignment_generation += u64::from(has_changed);
+        self.generation += u64::from(has_changed);
     }
-}
 
-fn assign(member: &mut Member, shards: ShardSet, context: &mut Context<'_>) {
-    let has_changed = member.shards != shards;
-    member.shards = shards;
-    if let Some(connection) = &mut member.connection {
-        connection.is_assignment_due |= has_changed;
-        if connection.is_assignment_due {
-            member.wake(context);
+    /// The member's assignment, if it has to be told.
+    pub(crate) fn take(&self, members: &mut Members, id: MemberId) -> Option<Assignment> {
+        if self.shards > 0 && members.await_claims() {
+            return None;
         }
+        Some(Assignment {
+            generation: Generation(self.generation),
+            shards: members.get_mut(id)?.take_assignment()?,
+        })
     }
 }
 

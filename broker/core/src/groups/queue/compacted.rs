@@ -4,16 +4,16 @@
 //! through the offsets in their order. But a group may have acknowledged that offset while it has postponed an earlier one. So a
 //! dispatched offset is a gap too if the snapshot has no record there, and a deletion at that offset or a later one has expired.
 //!
-//! A range of [scheduled](super::schedule) records also spans offsets that are acknowledged. There only a deletion with a time counts.
+//! A range of scheduled records also spans offsets that are acknowledged. There only a deletion with a time counts.
 
 use core::ops::Range;
 
 use felix_wire::{Gap, GapReason, Lost, Offset};
 
-use super::Groups;
-use super::group::{Context, Group};
+use super::Queue;
 use crate::compaction::SnapshotCursor;
 use crate::cursor::Delivery;
+use crate::groups::context::Context;
 
 impl Context<'_> {
     fn expired_below(&self) -> Offset {
@@ -39,10 +39,10 @@ impl Context<'_> {
     }
 }
 
-impl Group {
+impl Queue {
     /// The offsets that were dispatched, and may have had a deletion that the group needs and that has expired.
     fn may_have_expired(&self, context: &Context<'_>) -> Range<Offset> {
-        self.first_horizon..context.expired_below().min(self.next)
+        self.header.origin().first_horizon..context.expired_below().min(self.ledger.next())
     }
 
     /// The end of the offsets from `offset` on that have no record and need no gap, if memory has them.
@@ -58,13 +58,13 @@ impl Group {
     /// The batch or gap that covers `offset`, which dispatch has not skipped. `None` if it has to be read from the log.
     pub(crate) fn fetch(&mut self, offset: Offset, context: &mut Context<'_>) -> Option<Delivery> {
         // Only a member's task can apply the cutoff, because that may need the log.
-        if (self.next.max(context.deleted_below)..self.cutoff).contains(&offset) {
+        if (self.ledger.next().max(context.deleted_below)..self.header.origin().cutoff).contains(&offset) {
             self.records.find(offset)?;
         }
         // Below this limit the group must not read the ring, which has the full history. It would miss its gap there, or get values
         // that its first snapshot lacks.
-        if offset >= self.first_horizon.max(context.expired_below()) {
-            return self.records.fetch(offset, self.has_log(), context);
+        if offset >= self.header.origin().first_horizon.max(context.expired_below()) {
+            return self.records.fetch(offset, self.header.has_log(), context);
         }
         Some(match self.records.find(offset)? {
             Delivery::Batch { to, batch, .. } if batch.is_control() => Delivery::Gap(Gap {
@@ -79,21 +79,9 @@ impl Group {
 
     /// Has to be called before the group takes a read. What it has read ahead earlier would hide the gap of a newer snapshot.
     pub(crate) fn drop_read_ahead(&mut self, context: &Context<'_>) {
-        if self.next < context.expired_below() {
-            self.records.prune(self.next..context.expired_below(), |_| true);
-        }
-    }
-}
-
-impl Groups {
-    /// See [`Shard::lower_first_horizons`](crate::Shard::lower_first_horizons).
-    pub(crate) fn lower_first_horizons(&mut self, offset: Offset) {
-        for group in self.groups.values_mut() {
-            if group.first_horizon > offset {
-                self.is_live = true;
-                group.first_horizon = offset;
-                group.storage.write_whole();
-            }
+        if self.ledger.next() < context.expired_below() {
+            self.records
+                .prune(self.ledger.next()..context.expired_below(), |_| true);
         }
     }
 }
