@@ -69,7 +69,7 @@ pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub(crate) use queue::Queue;
 pub use records::{FailedRecords, Missed, PartlyFailedBatch, StallLimit};
 pub use refusal::GroupRefusal;
-pub use report::GroupReport;
+pub use report::{GroupReport, OrderReport, RetryReport};
 pub use stored::{GROUPS_SPLIT_BYTES, JobRun, ScheduledJobs, UnfinishedJobs};
 pub(crate) use stored::{has_share_group, restored};
 pub use users::Users;

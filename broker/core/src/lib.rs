@@ -101,8 +101,8 @@ pub use groups::{
     Choice, Consumer, ConsumerId, Demand, FailedJobs, FailedRecords, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES,
     GroupConfig, GroupLogLimits, GroupLookup, GroupRefusal, GroupReport, Groups, JobRun, MAX_GROUPS,
     MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress,
-    MemoryPressure, Missed, NotRedriven, PartlyFailedBatch, Redrive, ScheduledJobs, StallLimit,
-    StuckKeyReport, Taken, TakenJobs, UnfinishedJobs, Users,
+    MemoryPressure, Missed, NotRedriven, OrderReport, PartlyFailedBatch, Redrive, RetryReport, ScheduledJobs,
+    StallLimit, StuckKeyReport, Taken, TakenJobs, UnfinishedJobs, Users,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;

@@ -11,7 +11,7 @@ use core::{ops::Range, time::Duration};
 use felix_wire::{Offset, SlowPolicy, SubscriptionName};
 
 use super::{
-    GroupConfig, GroupRefusal, GroupReport,
+    GroupConfig, GroupRefusal, GroupReport, OrderReport, RetryReport,
     clocks::Clocks,
     consumer::Consumer,
     context::Context,
@@ -269,10 +269,14 @@ impl Group {
             lag: unacknowledged + due + queue.ledger.next().distance_to(tail),
             postponed: runs.later_records() + scheduled,
             unacknowledged,
-            highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
-            redeliveries: queue.redeliveries(),
-            stuck_key: self.order().and_then(|order| order.stuck_key(queue, tail)),
-            awaited_ancestor: self.order().and_then(Order::awaited_ancestor),
+            retries: RetryReport {
+                highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
+                redeliveries: queue.redeliveries(),
+            },
+            order: OrderReport {
+                stuck_key: self.order().and_then(|order| order.stuck_key(queue, tail)),
+                awaited_ancestor: self.order().and_then(Order::awaited_ancestor),
+            },
         }
     }
 }

@@ -30,10 +30,24 @@ pub struct GroupReport {
     pub postponed: u64,
     /// The other records that were dispatched and are not acknowledged.
     pub unacknowledged: u64,
-    /// The highest attempt of these records; 0 if there are none.
+    /// How often records are tried again.
+    pub retries: RetryReport,
+    /// What holds an ordered group up. The default for other kinds.
+    pub order: OrderReport,
+}
+
+/// The repeated deliveries of a group in one shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetryReport {
+    /// The highest attempt of the [unacknowledged](GroupReport::unacknowledged) records; 0 if there are none.
     pub highest_attempt: u32,
     /// How many records this leader has dispatched again after a nack or the loss of a member.
     pub redeliveries: u64,
+}
+
+/// What an ordered group waits for in one shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OrderReport {
     /// What a member with key order has last reported.
     pub stuck_key: Option<StuckKeyReport>,
     /// The shard whose cut an ordered group has to reach before this added one dispatches.

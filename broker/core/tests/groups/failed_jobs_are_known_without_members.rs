@@ -64,7 +64,7 @@ fn a_retry_that_does_not_end_is_overdue() {
 #[test]
 fn a_group_without_key_order_has_none() {
     let (leader, _task) = with_failed_job(false);
-    assert_eq!(leader.report(0).unwrap().highest_attempt, 2);
+    assert_eq!(leader.report(0).unwrap().retries.highest_attempt, 2);
     assert_eq!(failed(&leader), []);
 }
 

@@ -121,7 +121,7 @@ fn other_requests_pass_those_of_a_paused_requester() {
     leader.groups(|groups| groups.set_requester_paused(&slow, false));
     assert_eq!(jobs_in(&leader.run(&mut task)), [(0, 1), (1, 1)]);
     assert_eq!(leader.reply(&task, Offset(0)), Ok(Some(slow.publisher)));
-    assert_eq!(leader.report(0).unwrap().redeliveries, 0);
+    assert_eq!(leader.report(0).unwrap().retries.redeliveries, 0);
 }
 
 #[test]

@@ -90,7 +90,10 @@ fn ninety_thousand_hold_up_no_record_and_each_comes_at_its_time_under_the_next_l
                 .unwrap();
         }
     }
-    assert_eq!((delays.len(), leader.report(0).unwrap().redeliveries), (0, 0));
+    assert_eq!(
+        (delays.len(), leader.report(0).unwrap().retries.redeliveries),
+        (0, 0)
+    );
     assert_eq!(
         (leader.shard.groups().postponed_bytes(), leader.kept_bytes()),
         (0, 0)

@@ -101,7 +101,7 @@ fn slow_test_a_day_of_nacks_takes_no_space_from_records_and_stays_within_the_all
     leader.crash(leader.shard.end(), false);
     let report = leader.report(0).unwrap();
     assert_eq!(report.unacknowledged, 100);
-    assert!(report.highest_attempt > attempts * 8 / 10, "{report:?}");
+    assert!(report.retries.highest_attempt > attempts * 8 / 10, "{report:?}");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn near_the_allowance_acks_are_stored_at_once_and_failures_before_a_stop() {
     leader.crash(leader.shard.end(), false);
     let report = leader.report(0).unwrap();
     assert_eq!(
-        (report.unacknowledged, report.highest_attempt),
+        (report.unacknowledged, report.retries.highest_attempt),
         (99, attempts + 1)
     );
 }

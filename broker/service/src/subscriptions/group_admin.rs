@@ -82,9 +82,9 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
         namespace: None,
         lag: report.lag,
         unacknowledged: report.unacknowledged,
-        highest_attempt: report.highest_attempt,
+        highest_attempt: report.retries.highest_attempt,
         postponed: report.postponed,
-        stuck_keys: Vec::from_iter(report.stuck_key.iter().map(|stuck| StuckKey {
+        stuck_keys: Vec::from_iter(report.order.stuck_key.iter().map(|stuck| StuckKey {
             shard,
             key_base64: BASE64_STANDARD.encode(&stuck.key),
             offset: stuck.offset.0,
@@ -99,8 +99,8 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
             lag: report.lag,
             unacknowledged: report.unacknowledged,
             postponed: report.postponed,
-            redeliveries: report.redeliveries,
-            waits_for_shard: report.awaited_ancestor.map(|shard| shard.0),
+            redeliveries: report.retries.redeliveries,
+            waits_for_shard: report.order.awaited_ancestor.map(|shard| shard.0),
         }],
     }
 }

@@ -94,14 +94,14 @@ fn at_the_limit_the_shard_waits_and_names_the_key() {
     simulation.publish(&[1, STUCK, 2]);
     simulation.work(2 * SECOND, |job| Some(fail_stuck_key(job)));
     assert_eq!(simulation.unfinished_keys(), [STUCK, 2]);
-    let stuck = simulation.shard.report().stuck_key.unwrap();
+    let stuck = simulation.shard.report().order.stuck_key.unwrap();
     assert_eq!(
         (&stuck.key[..], stuck.records, stuck.holds_up_shard),
         (&[STUCK][..], 10_000, true)
     );
     simulation.work(3 * SECOND, |_| Some(Verdict::Ack));
     assert_eq!(simulation.unfinished_keys(), [STUCK]);
-    assert!(!simulation.shard.report().stuck_key.unwrap().holds_up_shard);
+    assert!(!simulation.shard.report().order.stuck_key.unwrap().holds_up_shard);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_key_whose_jobs_succeed_is_named_at_the_limit_too() {
     simulation.publish(&[1]);
     for _ in 0..3 {
         simulation.work(2 * SECOND, |_| None);
-        let stuck = simulation.shard.report().stuck_key.unwrap();
+        let stuck = simulation.shard.report().order.stuck_key.unwrap();
         assert_eq!((&stuck.key[..], stuck.holds_up_shard), (&[STUCK][..], true));
         simulation.settle(0, 0, Verdict::Ack);
     }
@@ -125,7 +125,7 @@ fn healthy_keys_that_share_a_backlog_are_not_named() {
         for _ in 0..3 {
             simulation.work(SECOND, |_| None);
             let report = simulation.shard.report();
-            assert_eq!((report.unacknowledged, report.stuck_key), (10_000, None));
+            assert_eq!((report.unacknowledged, report.order.stuck_key), (10_000, None));
             simulation.settle(0, 0, Verdict::Ack);
         }
     }
