@@ -3,8 +3,12 @@
 #![cfg(test)]
 
 mod service_api;
+mod type_sizes;
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// A crate whose folders are layers.
 struct Layered {
@@ -73,6 +77,39 @@ fn tokens(mut code: &str) -> Vec<&str> {
         code = &code[length..];
     }
     tokens
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The Rust files below a folder, in the order of their names.
+fn sources(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            files.extend(sources(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            files.push(path);
+        }
+    }
+    files.sort();
+    files
+}
+
+/// The first name after `impl` and its generic parameters.
+fn implemented<'a>(header: &[&'a str]) -> &'a str {
+    let mut depth = 0;
+    for &token in header {
+        match token {
+            "<" => depth += 1,
+            ">" => depth -= 1,
+            name if depth == 0 => return name,
+            _ => {}
+        }
+    }
+    ""
 }
 
 /// The length of the comment or literal with which `code` begins, if it does.

@@ -1,12 +1,8 @@
 //! Keeps the list of the service's public items up to date, so that a change which widens the service shows in its diff.
 
-use std::{
-    collections::BTreeMap,
-    env, fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, env, fs};
 
-use crate::{SERVICE, tokens};
+use crate::{SERVICE, implemented, root, sources, tokens};
 
 const PAGE: &str = "broker/service/API.md";
 const COMMAND: &str = "UPDATE=1 dev/unit -p felix-layers";
@@ -27,25 +23,6 @@ struct Item {
     owner: String,
     name: String,
     kind: Kind,
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-/// The Rust files below a folder, in the order of their names.
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files.extend(sources(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
-    files.sort();
-    files
 }
 
 /// The items that a file declares with a plain `pub`. The lint `unreachable_pub` makes sure that other crates can reach them.
@@ -89,20 +66,6 @@ fn public_items(code: &str) -> Vec<Item> {
         }
     }
     items
-}
-
-/// The first name after `impl` and its generic parameters.
-fn implemented<'a>(header: &[&'a str]) -> &'a str {
-    let mut depth = 0;
-    for &token in header {
-        match token {
-            "<" => depth += 1,
-            ">" => depth -= 1,
-            name if depth == 0 => return name,
-            _ => {}
-        }
-    }
-    ""
 }
 
 /// The table of one folder, with a row for each type, and one for the other items of each module.
