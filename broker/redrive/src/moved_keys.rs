@@ -2,10 +2,15 @@
 //!
 //! A group keeps the order in each shard by itself. A job in the key's former shard would run beside its jobs in the new one.
 
+use std::time::Duration;
+
 use felix_admin::{GroupKind, Growth, Partitioner, Stream};
 use felix_wire::{ShardId, shard_of_key};
 
 use crate::letter::DeadLetter;
+
+/// Kafka's producers learn of added partitions after this time at the latest, with the default of `metadata.max.age.ms`.
+const METADATA_MAX_AGE: Duration = Duration::from_secs(300);
 
 /// Whether the group may now get the letter's key from another shard than that of its record.
 pub(crate) fn has_moved(letter: &DeadLetter, stream: &Stream, kind: GroupKind) -> bool {
@@ -18,6 +23,11 @@ pub(crate) fn has_moved(letter: &DeadLetter, stream: &Stream, kind: GroupKind) -
     }
     // Each of Kafka's producers has its own hash, so any key from before a cut may have moved.
     let precedes = |growth: &Growth| {
+        // A growth that is no multiple has no cuts, so only the record's time tells.
+        if growth.cuts.is_empty() {
+            let known_at = Duration::from_millis(growth.at_ms) + METADATA_MAX_AGE;
+            return origin.shard < growth.from && Duration::from_nanos(letter.record.timestamp.0) < known_at;
+        }
         let cut = growth.cuts.get(origin.shard as usize);
         cut.is_some_and(|cut| cut.is_none_or(|cut| origin.offset < cut))
     };
@@ -69,5 +79,27 @@ mod tests {
         assert!(!has_moved(&letter(10, 1), &stream, GroupKind::Ordered));
         stream.growths[0].cuts[0] = None;
         assert!(has_moved(&letter(10, 1), &stream, GroupKind::Ordered));
+    }
+
+    #[test]
+    fn without_cuts_any_key_from_before_the_growth_may_have_moved() {
+        let mut stream = grown(Partitioner::Kafka);
+        stream.growths[0].cuts.clear();
+        stream.growths[0].at_ms = 1_000_000;
+        for (shard, seconds, may_have_moved) in [
+            (0, 999, true),
+            (0, 1299, true),
+            (0, 1300, false),
+            (1, 1001, false),
+        ] {
+            let mut letter = letter(0, 0);
+            letter.origin.shard = shard;
+            letter.record.timestamp.0 = seconds * 1_000_000_000;
+            assert_eq!(
+                has_moved(&letter, &stream, GroupKind::Ordered),
+                may_have_moved,
+                "{seconds}"
+            );
+        }
     }
 }
