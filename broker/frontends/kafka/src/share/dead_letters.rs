@@ -9,9 +9,9 @@ use felix_dead_letter::Origin;
 use felix_kafka_protocol::share::Discarded;
 use felix_wire::{
     Batch, BatchBuilder, DEAD_LETTER_ALLOWANCE_BYTES, DEAD_LETTER_HEADER, Header, Offset, Partitioner,
-    ProducerId, Record, ShardId, Start, StreamName,
+    PlainBatch, ProducerId, Record, ShardId, Start, StreamName, record_fits,
 };
-use futures::future::join_all;
+use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
 
 use super::session::Joined;
@@ -66,9 +66,13 @@ impl<'a> DeadLetters<'a> {
         for records in discarded {
             let mut next = records.offsets.start;
             while next < records.offsets.end {
-                let batch = self.find(next).await?;
-                let plain = self.client.broker.unpacker().unpack(&batch).await;
-                let plain = plain.map_err(|error| error.message)?;
+                let plain = match self.find_plain(next).await {
+                    Ok(plain) => plain,
+                    Err(reason) => {
+                        outcome = Err(reason);
+                        break;
+                    }
+                };
                 let from = next;
                 for record in plain.records() {
                     let record = record.map_err(|error| error.to_string())?;
@@ -91,6 +95,12 @@ impl<'a> DeadLetters<'a> {
             }
         }
         self.send(&target).await.and(outcome)
+    }
+
+    async fn find_plain(&self, offset: Offset) -> Result<PlainBatch, String> {
+        let batch = self.find(offset).await?;
+        let plain = self.client.broker.unpacker().unpack(&batch).await;
+        plain.map_err(|error| error.message)
     }
 
     /// The first batch at or after this offset.
@@ -129,6 +139,13 @@ impl<'a> DeadLetters<'a> {
         records: &Discarded,
     ) -> Result<(), String> {
         let broker = &self.client.broker;
+        let limit = broker.max_record_bytes();
+        // A producer of Kafka can store such a record in a compressed batch.
+        if !record_fits(record.size(), record.headers, limit) {
+            return Err(format!(
+                "the record at offset {offset} has more than {limit} bytes; raise max_record_bytes"
+            ));
+        }
         let reader = &self.joined.partition.reader;
         let origin = Origin {
             stream: reader.stream().name().as_str(),
@@ -169,7 +186,7 @@ impl<'a> DeadLetters<'a> {
             .broker
             .memory()
             .hold(mem::take(&mut self.unsent_bytes) as u64);
-        let mut sends = Vec::new();
+        let mut sends = FuturesUnordered::new();
         for (shard, (builder, letters)) in mem::take(&mut self.unsent) {
             // The shard's leader fills in the origin.
             let Some(sealed) = builder.seal(felix_wire::Origin::default()) else {
@@ -185,7 +202,8 @@ impl<'a> DeadLetters<'a> {
             });
         }
         let mut outcome = Ok(());
-        for sent in join_all(sends).await {
+        // Each result is recorded as it arrives, because a slow shard may make the caller give up.
+        while let Some(sent) = sends.next().await {
             match sent {
                 Ok(letters) => self.stored.extend(letters),
                 Err(error) => outcome = Err(error.message),
