@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use felix_access::printable;
 use felix_broker_service::{
     access::Action,
     groups::{GroupPresence, presence_of_group},
@@ -39,8 +40,25 @@ pub(crate) async fn heartbeat(
         client
             .context
             .count_error(ApiKey::ShareGroupHeartbeat, refusal.code);
+        log_final(client, &request.group_id, refusal);
     }
     ConsumerGroupHeartbeatResponse(outcome)
+}
+
+/// librdkafka drops the message of a refusal that ends its consumer.
+fn log_final(client: &Client, group_id: &str, refusal: &Refusal) {
+    const RETRIED: [ErrorCode; 5] = [
+        ErrorCode::CoordinatorLoadInProgress,
+        ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::FencedMemberEpoch,
+        ErrorCode::NotCoordinator,
+        ErrorCode::UnknownMemberId,
+    ];
+    if !RETRIED.contains(&refusal.code) {
+        let (group, reason) = (printable(group_id), &refusal.message);
+        let message = format_args!("a share consumer of the group {group} is refused: {reason}");
+        client.context.warn(refusal.code.name(), message);
+    }
 }
 
 async fn take_heartbeat(
@@ -140,7 +158,6 @@ fn check_dead_letters(
         let message = format!(
             "a consumer of the share group {group} needs the right to publish to {topic}, which takes its dead letters"
         );
-        client.context.warn("rights to dead letters", &message);
         return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message));
     }
     let streams = client.broker.catalogue().streams();
@@ -156,7 +173,6 @@ fn check_dead_letters(
                 "errors.deadletterqueue.topic.name of the share group {group}: {topic} cannot take the dead letters of {}: {reason}",
                 jobs.name()
             );
-            client.context.warn("dead letters", &message);
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
     }
