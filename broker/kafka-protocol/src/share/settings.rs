@@ -43,7 +43,8 @@ const MAX_VALUE_BYTES: usize = 64;
 /// What the settings of a group say.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    reset: Reset,
+    /// `None` unless it was set.
+    reset: Option<Reset>,
     lock_ms: u32,
     /// `None` unless it was set.
     limit: Option<u32>,
@@ -61,7 +62,7 @@ enum Reset {
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            reset: Reset::Latest,
+            reset: None,
             lock_ms: DEFAULT_LOCK_MS,
             limit: None,
             dead_letters: None,
@@ -81,7 +82,7 @@ impl Settings {
 
     /// Where a new group begins.
     pub fn start(&self, now: Nanos) -> Start {
-        match self.reset {
+        match self.reset.unwrap_or(Reset::Latest) {
             Reset::Latest => Start::Latest,
             Reset::Earliest => Start::Earliest,
             Reset::Back(age) => {
@@ -89,6 +90,11 @@ impl Settings {
                 Start::Time(Nanos(now.0.saturating_sub(nanos)))
             }
         }
+    }
+
+    /// Whether somebody has chosen [`Self::start`].
+    pub const fn has_start(&self) -> bool {
+        self.reset.is_some()
     }
 
     /// The duration of a lock.
@@ -114,7 +120,7 @@ impl Settings {
         match name {
             START => {
                 let remedy = "must be latest, earliest, or by_duration: with a duration such as PT1H";
-                self.reset = parse_reset(value).ok_or(remedy)?;
+                self.reset = Some(parse_reset(value).ok_or(remedy)?);
             }
             LOCK => self.lock_ms = parse_number(value, &LOCK_MS)?,
             LIMIT if value.parse() == Ok(NO_LIMIT) => self.limit = Some(NO_LIMIT),

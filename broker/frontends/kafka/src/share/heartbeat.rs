@@ -12,6 +12,7 @@ use felix_catalogue::Catalogue;
 use felix_core::MAX_GROUPS;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
+    groups::stored::Key,
     messages::{
         consumer_group_heartbeat::{ConsumerGroupHeartbeatResponse, JOINING, MemberUpdate},
         share_group_describe::AssignedTopic,
@@ -87,7 +88,7 @@ async fn take_heartbeat(
     if known.as_ref() != Some(&topics) {
         check_any(client)?;
         check_dead_letters(client, &group, &topics)?;
-        check_groups(client, &group, &topics).await?;
+        check_groups(client, &loaded, &group, &topics).await?;
     }
     let assigned = assignment(client, &client.broker.catalogue().current(), &topics);
     let heartbeat = Heartbeat {
@@ -179,9 +180,10 @@ fn check_dead_letters(
     Ok(())
 }
 
-/// Refuses a group that is not a shared one, or that cannot be created. Where that cannot be told in time, the leaders refuse the member.
+/// Refuses a group that is not a shared one, that cannot be created, or that would skip a backlog. Where that cannot be told in time, the leaders refuse the member.
 async fn check_groups(
     client: &Client,
+    coordinator: &CoordinatorState,
     group: &SubscriptionName,
     topics: &BTreeSet<String>,
 ) -> Result<(), Refusal> {
@@ -190,6 +192,7 @@ async fn check_groups(
         let Some(stream) = client.broker.catalogue().streams().get(topic) else {
             continue;
         };
+        let would_skip = would_skip_backlog(client, coordinator, group, topic)?;
         match timeout_at(deadline, presence_of_group(&client.broker, &stream, group)).await {
             Ok(Ok(GroupPresence::Exists(kind))) if kind != GroupKind::Shared => {
                 let message = format!(
@@ -204,8 +207,30 @@ async fn check_groups(
                 );
                 return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
             }
+            Ok(Ok(GroupPresence::Absent)) if would_skip => {
+                let message = format!(
+                    "the consumer group {group} has committed offsets in {topic}, and a new share group would skip the records after them; set share.auto.offset.reset for the group, or use another group.id"
+                );
+                return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+            }
+            // The leaders do not know the committed offsets, so the consumer has to try again.
+            Ok(Err(_)) | Err(_) if would_skip => return Err(ErrorCode::CoordinatorLoadInProgress.into()),
             Ok(Ok(GroupPresence::Exists(_) | GroupPresence::Absent) | Err(_)) | Err(_) => {}
         }
     }
     Ok(())
+}
+
+/// Whether a consumer group of this name has read the topic, and nobody has said where the share group is to begin.
+fn would_skip_backlog(
+    client: &Client,
+    coordinator: &CoordinatorState,
+    group: &SubscriptionName,
+    topic: &str,
+) -> Result<bool, ErrorCode> {
+    if settings::read(&client.context, group.as_str()).has_start() {
+        return Ok(false);
+    }
+    let committed = coordinator.offsets(&Key::of_topic(group.as_str(), topic))?;
+    Ok(!committed.is_empty())
 }
