@@ -173,8 +173,8 @@ groups:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixgroupheldupbykey
-          summary: A stuck key holds up the other keys of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
-          description: Group {{ $labels.group }} waits in {{ $value }} of its shards. `kubectl felix groups {{ $labels.stream }}` names the key.
+          summary: Stuck jobs hold up the other jobs of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
+          description: Group {{ $labels.group }} waits in {{ $value }} of its shards. `kubectl felix groups {{ $labels.stream }}` says why.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
       - alert: FelixVolumeNearlyFull
         expr: clamp_min(felix_volume_free_bytes - felix_volume_kept_bytes, 0) / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes

@@ -133,8 +133,8 @@ def test_an_old_transaction_is_named_with_the_readers_of_its_cluster(prometheus:
 
 def test_a_stuck_key_is_reported_only_if_other_keys_wait_for_it(prometheus: str) -> None:
     assert wait_for("the alerts", lambda: descriptions(prometheus, "FelixGroupHeldUpByKey")) == [
-        "Group grown waits in 3 of its shards. `kubectl felix groups hooks` names the key.",
-        "Group shop.full waits in 1 of its shards. `kubectl felix groups hooks` names the key.",
+        "Group grown waits in 3 of its shards. `kubectl felix groups hooks` says why.",
+        "Group shop.full waits in 1 of its shards. `kubectl felix groups hooks` says why.",
     ]
 
 

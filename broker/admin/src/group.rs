@@ -159,6 +159,9 @@ pub struct GroupShard {
     /// Set while an ordered group gets nothing of this added shard, because it has to finish the earlier records of that one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_shard: Option<u32>,
+    /// The failed records of a shared group have reached their limit, so it gets no new records of this shard.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_held_up: bool,
 }
 
 /// The key behind which the most records of an ordered group wait in a shard. Members with `keys_at_once` report it.

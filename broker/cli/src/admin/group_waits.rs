@@ -1,4 +1,4 @@
-//! The notes of `felix groups` about stuck keys, and about added shards that wait for their parents.
+//! The notes of `felix groups` about stuck keys, about shards that failed jobs hold up, and about added shards that wait for their parents.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -19,6 +19,7 @@ pub(super) fn notes(stream: &str, groups: &[Value]) -> Vec<String> {
     let mut notes = Vec::new();
     for group in groups {
         notes.extend(stuck_keys(stream, group));
+        notes.extend(held_up_shards(stream, group));
         let mut by_parent = BTreeMap::<_, Vec<_>>::new();
         for part in items(&group["shards"]) {
             if let Some(parent) = part["waitsForShard"].as_u64() {
@@ -35,6 +36,22 @@ pub(super) fn notes(stream: &str, groups: &[Value]) -> Vec<String> {
         }
     }
     notes
+}
+
+fn held_up_shards(stream: &str, group: &Value) -> Option<String> {
+    let held_up = items(&group["shards"])
+        .iter()
+        .filter(|part| part["isHeldUp"] == true);
+    let numbers = Vec::from_iter(held_up.map(|part| cell(&part["shard"])));
+    let shards = match numbers.as_slice() {
+        [] => return None,
+        [only] => format!("shard {only}"),
+        several => format!("{} shards", several.len()),
+    };
+    Some(format!(
+        "group {} of {stream} gets no new jobs of {shards}, because its failed jobs have reached their limit; fix the cause, or limit the attempts",
+        cell(&group["name"])
+    ))
 }
 
 fn stuck_keys(stream: &str, group: &Value) -> Vec<String> {
@@ -97,6 +114,17 @@ mod tests {
             [
                 "group senders of hooks: the records without a key wait at offset 7 of shard 2, with 9 records",
                 "group senders of hooks: 7 shards have a stuck key; --json lists them all"
+            ]
+        );
+    }
+
+    #[test]
+    fn a_group_that_is_full_of_failed_jobs_says_so() {
+        let group = json!({"name": "workers", "shards": [{"shard": 0}, {"shard": 1, "isHeldUp": true}]});
+        assert_eq!(
+            notes("jobs", &[group]),
+            [
+                "group workers of jobs gets no new jobs of shard 1, because its failed jobs have reached their limit; fix the cause, or limit the attempts"
             ]
         );
     }

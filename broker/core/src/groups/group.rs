@@ -272,6 +272,7 @@ impl Group {
             retries: RetryReport {
                 highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
                 redeliveries: queue.redeliveries(),
+                hold_up_shard: queue.ledger.next() < tail && self.kind.is_full_of_failures(queue),
             },
             order: OrderReport {
                 stuck_key: self.order().and_then(|order| order.stuck_key(queue, tail)),

@@ -131,6 +131,14 @@ impl Kind {
         waiting
     }
 
+    /// Whether only retries can go out, also while some of them are held. An ordered group reports its stuck key instead.
+    pub(crate) fn is_full_of_failures(&self, queue: &Queue) -> bool {
+        match self {
+            Self::Shared(_) => queue.runs().retried_records() >= MAX_UNACKNOWLEDGED,
+            Self::Ordered(_) | Self::Responders(_) => false,
+        }
+    }
+
     /// The isolated records that could be fetched now, if there are any: the first run of them.
     pub(crate) fn fetchable(&self, queue: &Queue) -> Option<(Range<Offset>, Run)> {
         let (range, run) = queue.runs().first_isolated()?;

@@ -39,6 +39,23 @@ fn at_the_limit_of_unacknowledged_records_only_retries_go_out() {
 }
 
 #[test]
+fn failed_records_at_the_limit_are_reported_until_one_is_done() {
+    let (mut leader, mut task) = one_member(GroupKind::Shared);
+    let is_held_up = |leader: &Leader| leader.report(0).unwrap().retries.hold_up_shard;
+    leader.store_records(MAX_UNACKNOWLEDGED as u32 + 100);
+    leader.run(&mut task);
+    assert!(!is_held_up(&leader), "the member may only be busy");
+    let nack = settlement(Outcome::Nack, 0, MAX_UNACKNOWLEDGED as u32);
+    leader.settle(&task, &[nack]).unwrap();
+    assert!(is_held_up(&leader));
+    leader.pass(Duration::from_secs(1));
+    assert_eq!(jobs_in(&leader.run(&mut task)).len() as u64, MAX_UNACKNOWLEDGED);
+    assert!(is_held_up(&leader), "the retries run");
+    leader.settle(&task, &[settlement(Outcome::Ack, 500, 1)]).unwrap();
+    assert!(!is_held_up(&leader));
+}
+
+#[test]
 fn the_hundred_and_first_group_and_the_thousand_and_first_member_are_refused() {
     let mut leader = Leader::new(MEMORY, 1 << 20);
     for number in 0..MAX_GROUPS {

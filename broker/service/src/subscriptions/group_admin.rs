@@ -101,6 +101,7 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
             postponed: report.postponed,
             redeliveries: report.retries.redeliveries,
             waits_for_shard: report.order.awaited_ancestor.map(|shard| shard.0),
+            is_held_up: report.retries.hold_up_shard,
         }],
     }
 }

@@ -179,6 +179,13 @@ impl Runs {
         self.due.records
     }
 
+    /// The records that have failed and are not postponed. This visits all runs.
+    pub(crate) fn retried_records(&self) -> u64 {
+        let is_retried = |run: &Run| run.failures > 0 && !matches!(run.state, State::Postponed(_));
+        let retried = self.within(ALL_OFFSETS).filter(|(_, run)| is_retried(run));
+        retried.map(|(range, _)| range.start.distance_to(range.end)).sum()
+    }
+
     pub(crate) const fn has_redriven(&self) -> bool {
         self.redriven > 0
     }

@@ -112,7 +112,7 @@ metrics! {
     GROUP_STUCK = "gauge" "felix_group_stuck_key_records" ["stream, group"]
         "Most records that wait behind one key of an ordered group, because its job fails, is slow or is not due";
     GROUP_HELD_UP = "gauge" "felix_group_held_up_shards" ["stream, group"]
-        "Shards in which other keys of an ordered group wait, because the records of stuck keys have reached their limit";
+        "Shards in which new jobs wait, because the failed jobs of a shared group or the records of stuck keys have reached their limit";
     GROUP_WAITING = "gauge" "felix_group_waiting_shards" ["stream, group"]
         "Added shards of which an ordered group gets nothing until it has finished the earlier records of their parents";
     GROUP_MEMBERS = "gauge" "felix_group_members" ["stream, group"] "Members of a group";

@@ -110,6 +110,7 @@ impl GroupSeries {
             self.stuck_key_records = self.stuck_key_records.max(stuck.records.into());
             self.held_up_shards += u64::from(stuck.holds_up_shard);
         }
+        self.held_up_shards += group.shards.iter().filter(|part| part.is_held_up).count() as u64;
         let waiting = group.shards.iter().filter(|part| part.waits_for_shard.is_some());
         self.waiting_shards += waiting.count() as u64;
     }
