@@ -30,7 +30,7 @@ use crate::{
     groups::workers::{member_of, next_job, number_and_attempt, open},
     quotas::teams::{broker_with_teams, put_spec},
     stored_logs_open::{copy, remove_state_file},
-    support::{STREAM, client_of, metric, next, number_of, within},
+    support::{STREAM, client_of, compression::KafkaProducer, metric, next, number_of, numbered, within},
 };
 
 const GROUP: &str = "workers";
@@ -231,6 +231,23 @@ async fn a_rejected_record_comes_again_until_its_dead_letter_is_stored() {
     let origin: Value = serde_json::from_slice(letter.headers.get(DEAD_LETTER_HEADER).unwrap()).unwrap();
     let fields = ["stream", "group", "offset", "attempts"].map(|field| origin[field].clone());
     assert_eq!(json!(fields), json!([STREAM, GROUP, jobs[0].offset, 2]));
+}
+
+#[tokio::test]
+async fn a_job_that_is_too_large_for_a_dead_letter_holds_up_no_other() {
+    let (broker, mut admin) = managed_broker().await;
+    create(&mut admin, new_topic("dead", 1, 1)).await.unwrap();
+    configure(&mut admin.kafka, GROUP, &[EARLIEST, dead_letters("dead")])
+        .await
+        .unwrap();
+    let value = |number| numbered(number, if number == 1 { 1_200_000 } else { 8 });
+    let mut producer = KafkaProducer::connect(broker.kafka_addr().unwrap()).await;
+    producer.produce(&KafkaProducer::request(0..4, &value)).await;
+    let mut consumer = consumer(&broker, "first").await;
+    let jobs = consumer.jobs(4).await;
+    consumer.acknowledge(&jobs, REJECT).await.unwrap();
+    let outcomes = ["dead_letter", "dead_letter_failed"];
+    assert_eq!(outcomes.map(|outcome| records(&broker, outcome)), [3, 1]);
 }
 
 #[tokio::test]
