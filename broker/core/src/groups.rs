@@ -184,6 +184,12 @@ impl Groups {
             .is_some_and(|group| group.queue().members.get(member).is_some())
     }
 
+    /// The number of a group's members, connected or not.
+    pub fn member_count(&self, name: &SubscriptionName) -> usize {
+        let group = self.groups.get(name);
+        group.map_or(0, |group| group.queue().members.len())
+    }
+
     /// The offsets for which a group needs a [`CutoffFilter`](crate::CutoffFilter). It gets lower ones only again, as by a redrive.
     pub fn below_cutoff(&self, name: &SubscriptionName) -> Range<Offset> {
         self.groups

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_broker::EmbeddedBroker;
+use felix_broker::{EmbeddedBroker, settings::Bytes};
 use felix_client::{DEAD_LETTER_HEADER, Delivery, Start};
 use kafka_protocol::{
     ResponseError,
@@ -30,7 +30,14 @@ use crate::{
     groups::workers::{member_of, next_job, number_and_attempt, open},
     quotas::teams::{broker_with_teams, put_spec},
     stored_logs_open::{copy, remove_state_file},
-    support::{STREAM, client_of, compression::KafkaProducer, metric, next, number_of, numbered, within},
+    support::{
+        STREAM, client_of,
+        compression::KafkaProducer,
+        member::{RawMember, join_request},
+        metric, next, number_of, numbered,
+        wire::greeted,
+        within,
+    },
 };
 
 const GROUP: &str = "workers";
@@ -328,6 +335,32 @@ async fn a_consumer_is_told_that_its_stream_has_no_room_for_its_group() {
     first.join().await.unwrap();
     let joined = consumer(&broker, "second").await.join().await;
     assert_eq!(joined, Err(ResponseError::GroupMaxSizeReached));
+}
+
+#[tokio::test]
+async fn a_group_keeps_two_consumers_in_a_partition_while_the_memory_for_groups_is_full() {
+    let budget = Some(Bytes(32 << 20));
+    let (broker, _) = broker_of(
+        |settings| settings.memory_budget = budget,
+        json!({"class": "memory"}),
+    )
+    .await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut first = consumer(&broker, "first").await;
+    first.fetch(1, 0).await.unwrap();
+    for group in ["full", "fuller", "fullest"] {
+        let mut member = 0;
+        while RawMember::join(&connection, join_request(group, member))
+            .await
+            .is_ok()
+        {
+            member += 1;
+        }
+    }
+    let mut second = consumer(&broker, "second").await;
+    assert_eq!(second.fetch(1, 0).await, Ok(vec![]));
+    let third = consumer(&broker, "third").await.fetch(1, 0).await;
+    assert_eq!(third, Err(ResponseError::UnknownServerError));
 }
 
 #[tokio::test]

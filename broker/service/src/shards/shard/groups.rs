@@ -19,6 +19,10 @@ use tokio::sync::Notify;
 use super::{ControlStateError, Ended, Membership, ShardHandle};
 use crate::base::{clock::Clock, session_clock::SessionClock};
 
+/// The log does not have hosted members, so they all look new after a failover, when other shards may hold all the memory for groups.
+/// Their sessions bound their number.
+const ASSURED_HOSTED_MEMBERS: usize = 2;
+
 /// Why an operation on a group has failed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum GroupError {
@@ -215,7 +219,7 @@ impl ShardHandle {
         shards: u32,
         clock: &'a SessionClock,
     ) -> Result<Membership<'a>, GroupError> {
-        let id = self.admit_member(request)?;
+        let id = self.admit_member(request, 0)?;
         let membership = Membership {
             shard: self,
             consumer: self.with_groups(clock.now(), |groups| groups.join(id, request, shards))?,
@@ -235,17 +239,21 @@ impl ShardHandle {
         woken: &Arc<Notify>,
         now: Duration,
     ) -> Result<Consumer, GroupError> {
-        let id = self.admit_member(request)?;
+        let id = self.admit_member(request, ASSURED_HOSTED_MEMBERS)?;
         let consumer = self.with_groups(now, |groups| groups.host(id, request, shards))?;
         // This fails only if the term is over, which has ended all members.
         self.lock_served()?.add_member(id, woken);
         Ok(consumer)
     }
 
-    fn admit_member(&self, request: &JoinGroup) -> Result<ConsumerId, GroupError> {
+    /// The first `assured` members of a group are admitted even if its memory is full.
+    fn admit_member(&self, request: &JoinGroup, assured: usize) -> Result<ConsumerId, GroupError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let is_known = self.read_core(|core| core.groups().has_member(&request.group, request.member));
-        if !is_known && !self.slot.memory.fits_control_state(GROUP_ENTRY_BYTES) {
+        let has_place = self.read_core(|core| {
+            let groups = core.groups();
+            groups.has_member(&request.group, request.member) || groups.member_count(&request.group) < assured
+        });
+        if !has_place && !self.slot.memory.fits_control_state(GROUP_ENTRY_BYTES) {
             return Err(GroupError::NoMemoryForMember);
         }
         Ok(ConsumerId(NEXT_ID.fetch_add(1, Relaxed)))
