@@ -32,11 +32,11 @@ pub struct AccessRule {
         "group: write the name of an issuer, a colon and one group, such as company:platform"
     ))]
     pub group: Option<String>,
-    /// One or more of publish, subscribe and manage. With manage, Kafka's clients may create topics, and change and delete those. Only
-    /// the rules of a FelixCluster can have it.
+    /// One or more of publish, read, subscribe and manage. Read allows no group and no named subscription, and subscribe includes it. With
+    /// manage, Kafka's clients may create topics, and change and delete those. Only the rules of a FelixCluster can have it.
     #[schemars(length(max = 3))]
     #[x_kube(validation = Rule::new("size(self) > 0").message(
-        "may: list one or more of publish, subscribe and manage; to allow nothing, remove the rule"
+        "may: list one or more of publish, read, subscribe and manage; to allow nothing, remove the rule"
     ))]
     pub may: Vec<Right>,
     /// Limits a rule of a FelixCluster to the streams whose names begin with this.
@@ -58,7 +58,9 @@ const ISSUER_AND_NAME: &str =
 pub enum Right {
     /// To write records.
     Publish,
-    /// To read records.
+    /// To read records, without a group or a named subscription.
+    Read,
+    /// To read records, and to use groups and named subscriptions.
     Subscribe,
     /// To create topics through Kafka's protocol, to change and delete those, and to delete records.
     Manage,

@@ -21,7 +21,9 @@ const RULE_BYTES: usize = 160;
 pub enum Right {
     /// To write records.
     Publish,
-    /// To read records, and to use named subscriptions.
+    /// To read records, without a group or a named subscription.
+    Read,
+    /// To read records, and to use groups and named subscriptions.
     Subscribe,
     /// To create topics through Kafka's protocol, to change and delete those, and to delete records.
     Manage,
@@ -124,7 +126,8 @@ impl fmt::Display for Identity {
 impl Rule {
     /// Whether this rule gives somebody a right.
     pub fn allows(&self, who: &Identity, right: Right) -> bool {
-        self.may.contains(&right) && self.names(who)
+        let includes = |own: &Right| *own == right || (*own, right) == (Right::Subscribe, Right::Read);
+        self.may.iter().any(includes) && self.names(who)
     }
 
     /// Whether the rule's prefix, if it has one, matches this stream.
@@ -200,7 +203,7 @@ impl Rule {
         if !(1..=3).contains(&self.may.len()) {
             return Err(Invalid::new(
                 format!("{path}.may"),
-                "must list one or more of publish, subscribe and manage",
+                "must list one to three of publish, read, subscribe and manage; subscribe includes read",
             ));
         }
         if !self.prefix.as_deref().is_none_or(is_prefix) {

@@ -142,7 +142,9 @@ pub struct Rule {
 pub enum Right {
     /// To write records.
     Publish,
-    /// To read records, and to use named subscriptions.
+    /// To read records, without a group or a named subscription.
+    Read,
+    /// To read records, and to use groups and named subscriptions.
     Subscribe,
     /// To create topics through Kafka's protocol, to change and delete those, and to delete records.
     Manage,

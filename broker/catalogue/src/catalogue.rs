@@ -322,6 +322,7 @@ impl Catalogue {
         }
         if let Some(rules) = &put.spec.access {
             self.check_access(put.name, rules)?;
+            self.check_finalized_for(rules)?;
         }
         if self.restores.contains_key(put.name) {
             return Err(RestoreRefusal::InProgress.into());

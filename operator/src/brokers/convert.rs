@@ -110,6 +110,7 @@ pub(crate) fn amounts(resources: Resources) -> BudgetAmounts {
 pub(crate) fn rules(rules: Vec<AccessRule>) -> Vec<Rule> {
     let right = |right| match right {
         crds::Right::Publish => Right::Publish,
+        crds::Right::Read => Right::Read,
         crds::Right::Subscribe => Right::Subscribe,
         crds::Right::Manage => Right::Manage,
     };

@@ -65,12 +65,14 @@ impl Catalogue {
         let mut trust = None;
         if put.spec.mode != Mode::None {
             put.spec.check()?;
+            self.check_finalized_for(&put.spec.access)?;
             for (name, rules) in put
                 .streams
                 .iter()
                 .filter(|(name, _)| self.streams.contains_key(*name))
             {
                 check_stream_rules(&format!("streams.{name}"), rules)?;
+                self.check_finalized_for(rules)?;
             }
             let lists = self
                 .streams
@@ -113,6 +115,16 @@ impl Catalogue {
             .as_mut()
             .is_some_and(|trust| trust.set_keys(requested, keys));
         self.version += u64::from(changed);
+    }
+
+    /// Refuses rules that the previous release could not read.
+    pub(super) fn check_finalized_for(&self, rules: &[Rule]) -> Result<(), ChangeError> {
+        if !self.is_finalized() && rules.iter().any(|rule| rule.may.contains(&Right::Read)) {
+            return Err(ChangeError::NotFinalized {
+                field: "the right read",
+            });
+        }
+        Ok(())
     }
 
     /// Validates the new rules of a stream.

@@ -95,7 +95,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{ChangeError, Contact, PutOutcome, PutStream};
+    use crate::{ChangeError, Contact, PutAuthentication, PutOutcome, PutStream};
 
     const BOOT_ID: u64 = 70;
 
@@ -214,6 +214,38 @@ mod tests {
         assert_eq!(levels(&catalogue), json!([15, true, 8, null]));
         catalogue.bootstrap(7, 1, contact(1));
         assert_eq!(levels(&catalogue), json!([4, true, 8, 8]));
+    }
+
+    #[test]
+    fn the_right_read_waits_for_the_upgrade() {
+        let field = "the right read";
+        let rules = json!([{"user": "password:ann", "may": ["read"]}]);
+        let issuers = json!([{"name": "company", "url": "https://login.test", "audience": "felix"}]);
+        for (release, expected) in [
+            (Release::PREVIOUS, Err(ChangeError::NotFinalized { field })),
+            (Release::CURRENT, Ok(())),
+        ] {
+            let mut catalogue = Catalogue::with_formats("c", release);
+            let mut authenticate = |access| {
+                let spec = json!({"type": "token", "issuers": issuers, "access": access});
+                let put = PutAuthentication {
+                    spec: serde_json::from_value(spec).unwrap(),
+                    ..PutAuthentication::default()
+                };
+                catalogue.put_authentication(put, 0)
+            };
+            authenticate(json!([])).unwrap();
+            assert_eq!(authenticate(rules.clone()), expected);
+            let outcome = catalogue.put_stream(PutStream {
+                name: "payments",
+                owner: "o",
+                expected_version: None,
+                spec: serde_json::from_value(json!({"access": rules})).unwrap(),
+                incarnation: "1",
+                now_ms: 0,
+            });
+            assert_eq!(outcome.map(drop), expected);
+        }
     }
 
     #[test]

@@ -71,10 +71,11 @@ pub(crate) struct Rights {
     // The plugin has a --service-account of its own.
     #[arg(long, group = "who", value_name = "NAMESPACE/NAME")]
     account: Option<String>,
-    /// The rights, with commas between them
+    /// The rights, with commas between them. `read` allows no group and no named subscription
     #[arg(long, required = true, value_name = "RIGHTS", value_delimiter = ',', value_parser = one_of::<Right>([
         PossibleValue::new("publish").aliases(["write", "produce"]),
-        PossibleValue::new("subscribe").aliases(["read", "consume"]),
+        PossibleValue::new("read"),
+        PossibleValue::new("subscribe").alias("consume"),
         PossibleValue::new("manage"),
     ]))]
     may: Vec<Right>,

@@ -116,9 +116,7 @@ async fn find_all(
     {
         let mut partitions = Vec::with_capacity(asked.len());
         for asked in asked {
-            let partition = client
-                .partition(&name, asked.index, Action::Subscribe, deadline)
-                .await;
+            let partition = client.partition(&name, asked.index, Action::Read, deadline).await;
             partitions.push((asked, partition.map_err(|refusal| refusal.code)));
         }
         found.push(Topic { name, partitions });

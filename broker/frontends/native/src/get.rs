@@ -49,7 +49,7 @@ async fn look_up<'a>(
         return Err(RequestError::stopping());
     }
     let name = &request.stream;
-    let stream = find_stream(context, &caller.session, name, Action::Subscribe)?;
+    let stream = find_stream(context, &caller.session, name, Action::Read)?;
     let shard = LocalShard::find(&stream, request.shard)?;
     shard.recovered().await.map_err(|reason| {
         let message = format!("the broker cannot open a log of stream {name}: {reason}");

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use felix_broker_service::{
     BrokerContext, RequestError,
-    access::{Consumer, Detail, authorize_consumer},
+    access::{Action, Consumer, Detail, authorize_consumer},
     groups::GroupMember,
 };
 use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
@@ -59,7 +59,7 @@ async fn join_and_serve(
         &request.subscribe.stream,
         request.subscribe.shard,
         request.subscribe.shards,
-        Role::Subscribe,
+        Action::Subscribe,
     )
     .await?;
     let consumer = Consumer {

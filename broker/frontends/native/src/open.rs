@@ -30,15 +30,6 @@ pub(crate) struct Opened {
     pub(crate) grant: Grant,
 }
 
-impl From<Role> for Action {
-    fn from(role: Role) -> Self {
-        match role {
-            Role::Publish => Self::Publish,
-            Role::Subscribe => Self::Subscribe,
-        }
-    }
-}
-
 /// Authorizes a publisher or subscription, finds its shard, and waits until the shard's log is recovered. `shards` is the number of shards
 /// that the request names.
 pub(crate) async fn open_shard(
@@ -47,8 +38,13 @@ pub(crate) async fn open_shard(
     name: &StreamName,
     shard: ShardId,
     shards: u32,
-    role: Role,
+    action: Action,
 ) -> Result<Opened, RequestError> {
+    let role = if action == Action::Publish {
+        Role::Publish
+    } else {
+        Role::Subscribe
+    };
     // A stopping broker refuses publishers first, and delivers the stored records for some more time.
     let last_phase = match role {
         Role::Publish => Phase::Leaving,
@@ -57,7 +53,7 @@ pub(crate) async fn open_shard(
     if context.stopping().has_reached(last_phase) {
         return Err(RequestError::stopping());
     }
-    let (stream, mut grant) = find_allowed(context, name, || caller.session.open(name, role.into()))?;
+    let (stream, mut grant) = find_allowed(context, name, || caller.session.open(name, action))?;
     // A publisher has to learn which of its batches the log has, so no growth ends it. The shard's fence refuses the others.
     let is_fenced = role == Role::Publish && stream.class() != StreamClass::Memory;
     let known = if is_fenced { 0 } else { shards };

@@ -24,7 +24,7 @@ use std::{
 use bytes::BytesMut;
 use felix_broker_service::{
     BrokerContext, Ended, Phase, RequestError,
-    access::{Detail, Grant, Session},
+    access::{Action, Detail, Grant, Session},
     close_code,
     memory::Permit,
     publish::{Added, BeyondRetention, ShardPublisher, Undecided, Unfit, max_batch_bytes},
@@ -37,7 +37,7 @@ use felix_wire::{
 use tokio::time;
 
 use crate::{
-    connections::{ConnectionState, Role},
+    connections::ConnectionState,
     frames::{ClientStream, FrameReader},
     open::{Caller, Opened, open_shard},
     refusal::{encode, refuse, write_frame},
@@ -190,7 +190,7 @@ async fn open_for_publisher(
         &open.stream,
         open.shard,
         open.shards,
-        Role::Publish,
+        Action::Publish,
     )
     .await?;
     // Boxed, so that its state is freed once the publisher is open.

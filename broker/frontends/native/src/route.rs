@@ -115,7 +115,11 @@ pub(crate) async fn find_remote_leader(
     may_forward: bool,
 ) -> Result<Option<ShardLeader>, RequestError> {
     let streams = context.catalogue().streams();
-    let action = request.role.into();
+    // The leader checks the right to a group or a name.
+    let action = match request.role {
+        Role::Publish => Action::Publish,
+        Role::Subscribe => Action::Read,
+    };
     let is_current = |stream: &Stream| request.is_explained_by(stream, streams.broker(), may_forward);
     let prechecked_at = refresh_catalogue(context, session, request.stream, action, is_current).await?;
     if !may_forward {

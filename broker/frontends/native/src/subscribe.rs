@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use felix_broker_service::{
     BrokerContext, LocalShard, Phase, RequestError,
-    access::{Consumer, authorize_consumer},
+    access::{Action, Consumer, authorize_consumer},
     close_code,
     memory::{Batches, Permit, STREAM_BYTES},
     metrics::Limit,
@@ -38,7 +38,7 @@ use futures::future::OptionFuture;
 use tokio::time;
 
 use crate::{
-    connections::{ConnectionState, Role, RoleGuard},
+    connections::{ConnectionState, RoleGuard},
     frames::{ClientStream, FrameError, FrameReader},
     open::{Caller, Opened, open_shard},
     refusal::{encode, refuse, write_frame},
@@ -150,7 +150,11 @@ async fn open_and_serve(
         &request.stream,
         request.shard,
         request.shards,
-        Role::Subscribe,
+        if named.is_some() {
+            Action::Subscribe
+        } else {
+            Action::Read
+        },
     ))
     .await?;
     if let Some(named) = &named {

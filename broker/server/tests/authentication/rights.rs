@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::setup::*;
 use crate::conditions::{put_if, version_of};
-use crate::support::{STREAM, metric, publish, wire, within};
+use crate::support::{STREAM, member::join_request, metric, publish, wire, within};
 
 const FORBIDDEN: Option<ErrorCode> = Some(ErrorCode::Forbidden);
 
@@ -82,6 +82,39 @@ async fn a_get_and_a_condition_need_the_right_to_subscribe() {
     );
     set_rules(&broker, &[rule(CHECKOUT, BOTH)]).await;
     put_if(&publisher, version, "a", "1").await.unwrap();
+}
+
+#[tokio::test]
+async fn the_right_read_takes_no_job_and_moves_no_position() {
+    let broker = closed_broker(json!({"class": "durable"})).await;
+    set_rules(&broker, &[rule(CHECKOUT, &["read"])]).await;
+    let mut peer = hello(&broker, token(CHECKOUT)).await.unwrap();
+    let allowed = try_all(&mut peer).await.map(|refusal| refusal.is_none());
+    assert_eq!(allowed, [true, false, true, false]);
+
+    let client = client_as(&broker, CHECKOUT).await;
+    within(client.get(STREAM, "a")).await.unwrap();
+    let named = within(client.subscribe(STREAM).name("billing").open()).await;
+    let member = within(client.subscribe(STREAM).group("payers").open()).await;
+    for error in [named.unwrap_err().to_string(), member.unwrap_err().to_string()] {
+        assert!(error.contains("the right read allows no group"), "{error}");
+    }
+    assert_eq!(get(&broker, "streams/orders/groups").await["groups"], json!([]));
+}
+
+#[tokio::test]
+async fn a_member_ends_when_only_the_right_read_is_left() {
+    let broker = closed_broker(json!({})).await;
+    let peer = hello(&broker, token(CHECKOUT)).await.unwrap();
+    let join = Frame::JoinGroup(join_request("payers", 1));
+    let (_send, mut recv) = peer.open(join).await.unwrap();
+    set_rules(&broker, &[rule(CHECKOUT, &["read"])]).await;
+    let ending = loop {
+        if let refused @ Err(_) = response(&mut recv).await {
+            break refused;
+        }
+    };
+    assert_eq!(code(ending), FORBIDDEN);
 }
 
 #[tokio::test]

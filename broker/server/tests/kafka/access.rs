@@ -10,7 +10,11 @@ use kafka_protocol::{
 };
 use serde_json::json;
 
-use super::client::{Kafka, batch, broker_with, idempotent, outcome};
+use super::{
+    client::{Kafka, batch, broker_with, idempotent, outcome},
+    member::Member,
+    share_consumer::ShareConsumer,
+};
 use crate::{
     authentication::setup::{
         BOTH, CHECKOUT, HOUR, KEY, NOW, claims, document, get, put_stream, rule, set_document, set_rules,
@@ -253,5 +257,29 @@ async fn metadata_does_not_tell_a_stranger_whether_a_stream_exists() {
     assert_eq!(
         Vec::from_iter(topics),
         [(ResponseError::TopicAuthorizationFailed.code(), 0); 2]
+    );
+}
+
+#[tokio::test]
+async fn the_right_read_allows_fetches_and_no_group() {
+    let broker = closed_broker().await;
+    let mut producer = client_as(&broker, CHECKOUT).await;
+    producer.produce(&batch(0..2, 8)).await.unwrap();
+    Member::ready(producer, "payers").await;
+    set_rules(&broker, &[rule("reports/*", &["read"])]).await;
+    let mut reader = client_as(&broker, "reports/daily").await;
+    assert_eq!(reader.read_all().await, [0, 1]);
+
+    let mut member = Member::new(reader, "payers");
+    assert_eq!(member.enter().await, Err(ResponseError::GroupAuthorizationFailed));
+    assert!(member.commit(2).await.is_err());
+    let mut consumer = ShareConsumer::new(member.kafka, "payers", "first").await;
+    assert_eq!(
+        consumer.join().await,
+        Err(ResponseError::TopicAuthorizationFailed)
+    );
+    assert_eq!(
+        consumer.fetch(1, 0).await,
+        Err(ResponseError::TopicAuthorizationFailed)
     );
 }

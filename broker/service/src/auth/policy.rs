@@ -15,7 +15,9 @@ use tokio::sync::watch;
 pub enum Action {
     /// Publish records to it.
     Publish,
-    /// Read its records.
+    /// Read its records, without taking jobs or moving a stored position.
+    Read,
+    /// Read its records in a group or a named subscription.
     Subscribe,
     /// See that it exists, and its shards.
     Metadata,
@@ -24,12 +26,13 @@ pub enum Action {
 }
 
 impl Action {
+    /// One for each [name](Self::name).
     pub(crate) const ALL: [Self; 4] = [Self::Publish, Self::Subscribe, Self::Metadata, Self::Manage];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Publish => "publish",
-            Self::Subscribe => "subscribe",
+            Self::Read | Self::Subscribe => "subscribe",
             Self::Metadata => "metadata",
             Self::Manage => "manage",
         }
@@ -56,9 +59,10 @@ impl Policy {
         let may = |right| self.catalogue.allows(who, stream.as_str(), right);
         let (is_allowed, verb) = match action {
             Action::Publish => (may(Right::Publish), "publish to"),
+            Action::Read => (may(Right::Read), "subscribe to"),
             Action::Subscribe => (may(Right::Subscribe), "subscribe to"),
             Action::Metadata => (
-                may(Right::Publish) || may(Right::Subscribe) || may(Right::Manage),
+                may(Right::Publish) || may(Right::Read) || may(Right::Manage),
                 "use",
             ),
             Action::Manage => (may(Right::Manage), "manage"),
@@ -69,6 +73,8 @@ impl Policy {
             let remedy = if who.has_groups_elsewhere() {
                 "the token has _claim_names in place of its groups, as Entra ID writes for more than 200; \
                  have only the application's groups put into tokens, or use app roles with groupsClaim: roles"
+            } else if action == Action::Subscribe && may(Right::Read) {
+                "the right read allows no group and no named subscription, so read without one, or ask for the right subscribe"
             } else if action == Action::Manage && self.catalogue.team_of(who).is_some() {
                 "a team manages only its own topics, whose names begin with its namespace and a dot"
             } else if is_own_name && self.catalogue.is_locked(stream.as_str()) {

@@ -163,7 +163,7 @@ pub(super) fn add_stream(
 ) {
     let streams = match action {
         Action::Publish => &mut client.publishes,
-        Action::Subscribe => &mut client.subscribes,
+        Action::Read | Action::Subscribe => &mut client.subscribes,
         Action::Metadata | Action::Manage => return,
     };
     insert_bounded(streams, stream.to_string());

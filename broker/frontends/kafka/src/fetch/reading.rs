@@ -172,7 +172,7 @@ impl<'a> Reading<'a> {
         }
         // The right may have been revoked while the request waited.
         self.client
-            .stream(partition.reader.stream().name().as_str(), Action::Subscribe)?;
+            .stream(partition.reader.stream().name().as_str(), Action::Read)?;
         let consumer = Some(&self.client.session);
         let (mut cursor, mut position) = partition.reader.cursor(context, start, consumer).await?;
         let is_restarted = start == Start::Earliest && partition.had_former_offset(context, self.next);

@@ -94,7 +94,8 @@ impl Open {
 
     /// The number of shards that it knows, if it is a reader that a growth would end.
     fn known_by_reader(&self) -> Option<u32> {
-        (self.action == Action::Subscribe && self.known_shards > 0).then_some(self.known_shards)
+        let is_reader = matches!(self.action, Action::Read | Action::Subscribe);
+        (is_reader && self.known_shards > 0).then_some(self.known_shards)
     }
 
     /// `None` unless it is an open reader that knows fewer shards than the stream has.

@@ -28,11 +28,11 @@ pub struct Undecided {
 }
 
 impl ShardPublisher {
-    /// Checks that the client may set a condition, and counts it. That needs the right to subscribe too, because a conflict tells
+    /// Checks that the client may set a condition, and counts it. That needs the right to read too, because a conflict tells
     /// something about the records.
     pub fn admit_condition(&self, session: &Session) -> Result<(), Refusal> {
         self.context.metrics.conditions.inc();
-        let allowed = session.check(self.stream.name(), Action::Subscribe);
+        let allowed = session.check(self.stream.name(), Action::Read);
         allowed.map_err(|_| Refusal::CONDITION_FORBIDDEN)?;
         // This shard knows nothing of the key's records in the others. Without the sync, a crash would let a second writer win too.
         if self.stream.has_kafka_partitioner() || self.stream.class() == StreamClass::PeriodicSync {
