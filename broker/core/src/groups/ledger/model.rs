@@ -179,7 +179,10 @@ impl World {
     fn dispatch(&mut self, id: MemberId, most: u64) {
         let runs = self.ledger.runs();
         let new = (self.ledger.next()..Offset(END), Run::NEW);
-        let (range, run) = runs.first_isolated().or(runs.first_available()).unwrap_or(new);
+        let (range, run) = runs
+            .first_isolated()
+            .or_else(|| runs.first_available())
+            .unwrap_or(new);
         let range = range.start.0..range.end.0.min(range.start.0 + most);
         self.ledger.hold(offsets(&range), run.held_by(id, false));
         self.model.next = self.model.next.max(range.end);

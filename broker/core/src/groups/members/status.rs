@@ -81,7 +81,7 @@ impl Status {
         // The member keeps waiting for an earlier batch that is not synced yet. If it always waited for the newest one, a slow disk
         // would never confirm anything.
         self.in_write
-            .get_or_insert((end, self.settles + u64::from(is_leaving)));
+            .get_or_insert_with(|| (end, self.settles + u64::from(is_leaving)));
     }
 
     pub(super) fn truncate(&mut self, end: Offset) {
