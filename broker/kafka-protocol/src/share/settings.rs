@@ -269,7 +269,7 @@ mod tests {
             let stored = Declared::from([(START.to_owned(), format!("by_duration:{text}"))]);
             assert_eq!(
                 Settings::read(&stored).reset,
-                Reset::Back(Duration::from_secs(seconds))
+                Some(Reset::Back(Duration::from_secs(seconds)))
             );
         }
     }

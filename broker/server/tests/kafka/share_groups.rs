@@ -249,7 +249,7 @@ async fn a_job_that_is_too_large_for_a_dead_letter_holds_up_no_other() {
         .unwrap();
     let value = |number| numbered(number, if number == 1 { 1_200_000 } else { 8 });
     let mut producer = KafkaProducer::connect(broker.kafka_addr().unwrap()).await;
-    producer.produce(&KafkaProducer::request(0..4, &value)).await;
+    producer.produce(&KafkaProducer::request(0..4, value)).await;
     let mut consumer = consumer(&broker, "first").await;
     let jobs = consumer.jobs(4).await;
     consumer.acknowledge(&jobs, REJECT).await.unwrap();
