@@ -31,8 +31,10 @@ ROUNDS = 3
 @dataclass(frozen=True)
 class Case:
     name: str
-    # The part of their rate that the publishers must keep. Two windows differ by a tenth without any reason.
+    # The part of their rate that the publishers must keep. Two windows differ by a sixth without any reason.
     least_ratio: float
+    # Whether the broker may make the publishers wait at all. Unlike the rate, that has no noise.
+    may_hold_back: bool = True
     readers: int = 1
     # What a reader waits after each response.
     pause_seconds: float = 0
@@ -41,9 +43,9 @@ class Case:
 
 
 CASES = (
-    Case("a slow reader", 0.85, pause_seconds=0.2),
+    Case("a slow reader", 0.8, may_hold_back=False, pause_seconds=0.2),
     Case("a reader on a link of 50 MB/s", 0.8, seconds_per_record=RECORD_BYTES / 50e6),
-    Case("a stopped reader", 0.85, has_stopped=True),
+    Case("a stopped reader", 0.8, may_hold_back=False, has_stopped=True),
     Case("a reader that catches up", 0.5),
     Case("twenty that replay", 0.5, readers=20),
 )
@@ -130,7 +132,8 @@ def compare(brokers: Brokers, case: Case, seconds: float) -> bool:
     cells = [case.name, f"{alone:,.0f}", f"{ratio:.2f} ({rounds[0][0]:.2f} to {rounds[-1][0]:.2f})", f"{case.least_ratio:.2f}"]
     cells += [f"{read_rate:,.0f}", f"{window.publishers_waited:.2f}", f"{window.readers_waited:.2f}"]
     print("|", " | ".join(cells), "|", flush=True)
-    return ratio >= case.least_ratio
+    has_held_back = any(window.publishers_waited for _, _, window, _ in rounds)
+    return ratio >= case.least_ratio and (case.may_hold_back or not has_held_back)
 
 
 def compare_all(bench: Path, brokers: Brokers, seconds: float) -> bool:
