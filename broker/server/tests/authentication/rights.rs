@@ -1,5 +1,8 @@
 //! Access rules are checked when a publisher or subscription opens, and end it when its right is revoked.
 
+use std::path::Path;
+
+use felix_catalogue::FileStore;
 use felix_wire::{
     Commit, ErrorCode, Frame, Generation, Incarnation, KeyFilter, KeyPattern, SlowPolicy, StreamName,
     SubscriptionName,
@@ -115,6 +118,20 @@ async fn a_member_ends_when_only_the_right_read_is_left() {
         }
     };
     assert_eq!(code(ending), FORBIDDEN);
+}
+
+#[test]
+fn the_stored_sample_with_the_right_read_is_read() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/catalogue-read-right");
+    let catalogue = FileStore::read(&sample).unwrap().unwrap();
+    assert_eq!(
+        json!(catalogue.trust().unwrap().spec().access),
+        json!([rule("audit/*", &["read"])])
+    );
+    assert_eq!(
+        json!(catalogue.streams()["payments"].spec.access),
+        json!([rule("reports/*", &["read"]), rule("shop/payer", &["subscribe"])])
+    );
 }
 
 #[tokio::test]
