@@ -99,19 +99,20 @@ spec:
                             rule: self.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?:[^\x00-\x1f\x7f-\x9f]+$') && !self.endsWith(':*')
                         may:
                           description: |-
-                            One or more of publish, subscribe and manage. With manage, Kafka's clients may create topics, and change and delete those. Only
-                            the rules of a FelixCluster can have it.
+                            One or more of publish, read, subscribe and manage. Read allows no group and no named subscription, and subscribe includes it. With
+                            manage, Kafka's clients may create topics, and change and delete those. Only the rules of a FelixCluster can have it.
                           items:
                             description: What a rule allows.
                             enum:
                             - publish
+                            - read
                             - subscribe
                             - manage
                             type: string
                           maxItems: 3
                           type: array
                           x-kubernetes-validations:
-                          - message: 'may: list one or more of publish, subscribe and manage; to allow nothing, remove the rule'
+                          - message: 'may: list one or more of publish, read, subscribe and manage; to allow nothing, remove the rule'
                             rule: size(self) > 0
                         prefix:
                           description: Limits a rule of a FelixCluster to the streams whose names begin with this.
