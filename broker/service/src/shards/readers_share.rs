@@ -23,9 +23,7 @@ use rule::{FOR_PUBLISHERS, FOR_READERS, MAX_PAUSE, MAX_REST, MAX_WAIT, Rule};
 /// Batches of at most this size neither wait nor count for readers, so a small publisher keeps its latency beside those that flood
 /// its stream.
 const SMALL_BATCH_BYTES: u64 = 4 << 10;
-/// Reads of at most this size never wait, because a search for an offset takes many of them.
-const SMALL_READ_BYTES: u64 = 16 << 10;
-/// A shorter wait is left out, and adds to those of later batches. On a saturated broker any sleep takes milliseconds, which would
+/// A shorter wait is left out, and adds to the later ones. On a saturated broker any sleep takes milliseconds, which would
 /// slow a publisher of many modest batches down far more than the rule intends.
 const MIN_WAIT: Duration = Duration::from_millis(10);
 /// Maximum number of streams with a rule. Nobody waits in further streams.
@@ -62,16 +60,22 @@ struct State {
 struct ReadStream {
     for_readers: Rule,
     balance: Balance,
+    last_read_bytes: u64,
 }
 
 impl ReadersShare {
-    /// How long a read of at most `credit` bytes has to wait.
+    /// How long a read of at most `credit` bytes has to wait. Its size is estimated from the stream's last read.
     pub(crate) fn wait_before_read(&self, stream: Incarnation, credit: u64, now: Instant) -> Duration {
         let state = &mut *self.state.lock();
-        let stream = state.streams.get(&stream);
-        let is_replay = credit > SMALL_READ_BYTES && stream.is_some_and(|stream| stream.balance.is_replay());
-        let rule = state.for_publishers.as_mut().filter(|_| is_replay);
-        rule.map_or(Duration::ZERO, |rule| rule.poll_wait(now))
+        let replayed = state
+            .streams
+            .get(&stream)
+            .filter(|stream| stream.balance.is_replay());
+        let Some((stream, rule)) = replayed.zip(state.for_publishers.as_mut()) else {
+            return Duration::ZERO;
+        };
+        let wait = rule.poll_wait(now);
+        due_part(rule, wait, credit.min(stream.last_read_bytes))
     }
 
     pub(crate) fn record_read(&self, stream: Incarnation, read: LogRead, now: Instant) {
@@ -84,6 +88,7 @@ impl ReadersShare {
         stream.for_readers.record_favoured(read.bytes, now);
         stream.for_readers.record_scheduling_delay(read.scheduling_delay);
         stream.balance.record_read(read.bytes);
+        stream.last_read_bytes = read.bytes;
         if stream.balance.is_replay() {
             let rule = &mut state.for_publishers;
             let rule = rule.get_or_insert_with(|| Rule::new(&FOR_PUBLISHERS, now));
@@ -120,9 +125,14 @@ impl ReadersShare {
         let rule = &mut stream.for_readers;
         let wait = rule.poll_wait(now);
         rule.record_held(bytes, now);
-        let wait = wait.mul_f64(rule.part_of_wait(bytes));
-        if wait < MIN_WAIT { Duration::ZERO } else { wait }
+        due_part(rule, wait, bytes)
     }
+}
+
+/// The part of a rule's `wait` that is due for these bytes.
+fn due_part(rule: &Rule, wait: Duration, bytes: u64) -> Duration {
+    let wait = wait.mul_f64(rule.part_of_wait(bytes));
+    if wait < MIN_WAIT { Duration::ZERO } else { wait }
 }
 
 impl State {
@@ -138,6 +148,7 @@ impl State {
         Some(streams.entry(stream).or_insert_with(|| ReadStream {
             for_readers: Rule::new(&FOR_READERS, now),
             balance: Balance::default(),
+            last_read_bytes: 0,
         }))
     }
 }
@@ -206,9 +217,17 @@ mod tests {
                 waits,
                 "{stream:?} {bytes}"
             );
-            assert_eq!(wait(READ_STREAM, SMALL_READ_BYTES), Duration::ZERO);
+            assert_eq!(wait(READ_STREAM, 16 << 10), Duration::ZERO);
             assert_eq!(wait(OTHER_STREAM, READ.bytes), Duration::ZERO);
         }
+    }
+
+    #[test]
+    fn small_reads_of_another_stream_do_not_wait_beside_a_replay() {
+        let (share, now) = after_batches(Incarnation(3), 100);
+        share.record_read(OTHER_STREAM, LogRead { bytes: 2000, ..READ }, now);
+        let waits = |stream| !share.wait_before_read(stream, READ.bytes, now).is_zero();
+        assert_eq!([READ_STREAM, OTHER_STREAM].map(waits), [true, false]);
     }
 
     #[test]

@@ -156,8 +156,8 @@ impl Rule {
         }
     }
 
-    /// The part of a wait that is due for these bytes, once they are recorded. A publisher sends its batches one after another. With
-    /// the whole wait for each, one with small batches would lose far more than those that flood the stream.
+    /// The part of a wait that is due for these bytes. A client's batches or reads come one after another. With the whole wait for
+    /// each, a client with small ones would lose far more than those that flood the broker.
     pub(super) fn part_of_wait(&self, bytes: u64) -> f64 {
         // The mean is weighted by bytes, so that many small batches do not lower it.
         let mean_bytes = self.tally.held_squares / self.tally.held_bytes as f64;
