@@ -51,13 +51,14 @@ pub(super) fn check_any_right(client: &Client) -> Result<(), Refusal> {
 /// A transaction may have only records or only offsets, and its producer may start before its topics exist.
 fn has_any_right(client: &Client) -> bool {
     let catalogue = client.broker.catalogue().current();
+    let may_do_more_than_read = |topic: &String| {
+        let mut actions = [Action::Publish, Action::Subscribe, Action::Manage].into_iter();
+        actions.any(|action| may(client, topic, action))
+    };
     !rights::are_enforced(client)
         || client.session.has_right_to_some_name(Right::Publish)
         || client.session.has_right_to_some_name(Right::Subscribe)
-        || catalogue
-            .streams()
-            .keys()
-            .any(|topic| may(client, topic, Action::Metadata))
+        || catalogue.streams().keys().any(may_do_more_than_read)
 }
 
 /// Nothing is logged.

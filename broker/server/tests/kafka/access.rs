@@ -14,13 +14,14 @@ use super::{
     client::{Kafka, batch, broker_with, idempotent, outcome},
     member::Member,
     share_consumer::ShareConsumer,
+    transactor::Transactor,
 };
 use crate::{
     authentication::setup::{
         BOTH, CHECKOUT, HOUR, KEY, NOW, claims, document, get, put_stream, rule, set_document, set_rules,
         start, token, until, with,
     },
-    support::{STREAM, until_metric},
+    support::{STREAM, metric, until_metric},
 };
 
 pub(super) async fn closed_broker() -> EmbeddedBroker {
@@ -282,4 +283,25 @@ async fn the_right_read_allows_fetches_and_no_group() {
         consumer.fetch(1, 0).await,
         Err(ResponseError::TopicAuthorizationFailed)
     );
+}
+
+#[tokio::test]
+async fn the_right_read_gives_no_transactional_id_and_an_audit_counts_its_member() {
+    let broker = closed_broker().await;
+    Member::ready(client_as(&broker, CHECKOUT).await, "payers").await;
+    set_rules(&broker, &[rule("reports/*", &["read"])]).await;
+    let mut producer = Transactor::new(client_as(&broker, "reports/daily").await, "bank");
+    assert_eq!(
+        producer.init().await,
+        Err(ResponseError::TransactionalIdAuthorizationFailed)
+    );
+
+    set_document(&broker, document("audit")).await;
+    let mut member = Member::new(client_as(&broker, "reports/daily").await, "payers");
+    member.enter().await.unwrap();
+    let forbidden = metric(
+        &broker.metrics_text(),
+        "felix_forbidden_total{action=\"subscribe\"}",
+    );
+    assert!(forbidden > Some(0), "{forbidden:?}");
 }

@@ -20,7 +20,7 @@ pub(super) fn listed_name(group_id: &str) -> String {
 }
 
 /// Rights are enforced only in the mode `token`. In the other modes everybody is let in, and the audit log learns of a missing right from
-/// the client's fetches.
+/// the client's joins and fetches.
 pub(crate) fn are_enforced(client: &Client) -> bool {
     client.broker.catalogue().current().mode() == Mode::Token
 }
@@ -96,6 +96,12 @@ pub(super) fn check_subscription(
     group_id: &str,
     topics: &BTreeSet<String>,
 ) -> Result<(), ErrorCode> {
+    if !are_enforced(client) {
+        // The right `read` allows the member's fetches, so only this tells the audit log that it lacks the right to a group.
+        for name in topics.iter().filter_map(|topic| StreamName::new(topic).ok()) {
+            client.session.check(&name, Action::Subscribe).ok();
+        }
+    }
     check_all(client, group_id, topics)?;
     if !topics.iter().any(|topic| may_subscribe(client, topic)) {
         check_any(client)?;
