@@ -252,7 +252,9 @@ async fn a_job_that_is_too_large_for_a_dead_letter_holds_up_no_other() {
     producer.produce(&KafkaProducer::request(0..4, value)).await;
     let mut consumer = consumer(&broker, "first").await;
     let jobs = consumer.jobs(4).await;
-    consumer.acknowledge(&jobs, REJECT).await.unwrap();
+    for some in jobs.chunks(3) {
+        consumer.acknowledge(some, REJECT).await.unwrap();
+    }
     let outcomes = ["dead_letter", "dead_letter_failed"];
     assert_eq!(outcomes.map(|outcome| records(&broker, outcome)), [3, 1]);
 }

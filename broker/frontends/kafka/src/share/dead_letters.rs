@@ -33,6 +33,8 @@ pub(super) struct DeadLetters<'a> {
     unsent_bytes: usize,
     /// One for each record whose letter is acknowledged.
     stored: Vec<Discarded>,
+    /// See [`Self::take_unfit`].
+    unfit: Option<String>,
 }
 
 impl<'a> DeadLetters<'a> {
@@ -44,6 +46,7 @@ impl<'a> DeadLetters<'a> {
             unsent: BTreeMap::new(),
             unsent_bytes: 0,
             stored: Vec::new(),
+            unfit: None,
         }
     }
 
@@ -52,7 +55,12 @@ impl<'a> DeadLetters<'a> {
         self.stored
     }
 
-    /// Publishes with the consumer's rights. A record that cannot become a letter does not keep the others from it.
+    /// Why a record could not become a letter. That is no failure of the stream, and does not keep other records from it.
+    pub(super) const fn take_unfit(&mut self) -> Option<String> {
+        self.unfit.take()
+    }
+
+    /// Publishes with the consumer's rights. Fails if the stream does not take the letters.
     pub(super) async fn publish(
         &mut self,
         topic: &StreamName,
@@ -62,14 +70,13 @@ impl<'a> DeadLetters<'a> {
         let target = found.map_err(|refusal| refusal.message.into_owned())?;
         check_stream(self.joined.partition.reader.stream(), &target)?;
         let sent_bytes = SENT_BYTES.min(max_batch_bytes(&self.client.broker, &target) / 2);
-        let mut outcome = Ok(());
         for records in discarded {
             let mut next = records.offsets.start;
             while next < records.offsets.end {
                 let plain = match self.find_plain(next).await {
                     Ok(plain) => plain,
                     Err(reason) => {
-                        outcome = Err(reason);
+                        self.unfit = Some(reason);
                         break;
                     }
                 };
@@ -84,17 +91,18 @@ impl<'a> DeadLetters<'a> {
                         self.send(&target).await?;
                     }
                     self.unsent_bytes += bytes;
-                    let pushed = self.push(&target, &record, next, records);
-                    outcome = outcome.and(pushed);
+                    if let Err(reason) = self.push(&target, &record, next, records) {
+                        self.unfit = Some(reason);
+                    }
                     next = next.plus(1);
                 }
                 if next == from {
-                    outcome = Err(format!("the shard no longer has the record at offset {next}"));
+                    self.unfit = Some(format!("the shard no longer has the record at offset {next}"));
                     next = next.plus(1);
                 }
             }
         }
-        self.send(&target).await.and(outcome)
+        self.send(&target).await
     }
 
     async fn find_plain(&self, offset: Offset) -> Result<PlainBatch, String> {

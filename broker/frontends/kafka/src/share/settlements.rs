@@ -143,9 +143,11 @@ impl Discarding<'_> {
         let mut letters = DeadLetters::new(self.client, joined, *self.producer);
         let published = timeout_at(self.deadline, letters.publish(topic, discarded)).await;
         let published = published.unwrap_or_else(|_| Err("it does not take them in time".to_owned()));
-        if let Err(reason) = published {
+        if published.is_err() {
             *self.producer = ProducerId(rand::random());
             *self.paused_until = Instant::now() + DEAD_LETTER_PAUSE_FACTOR * began.elapsed();
+        }
+        if let Some(reason) = published.err().or_else(|| letters.take_unfit()) {
             let group = joined.member.group();
             self.client.context.warn(
                 "dead letters",
