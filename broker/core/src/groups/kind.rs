@@ -134,7 +134,12 @@ impl Kind {
     /// Whether only retries can go out, also while some of them are held. An ordered group reports its stuck key instead.
     pub(crate) fn is_full_of_failures(&self, queue: &Queue) -> bool {
         match self {
-            Self::Shared(_) => queue.runs().retried_records() >= MAX_UNACKNOWLEDGED,
+            Self::Shared(_) => {
+                let retried = queue.runs().retried_records();
+                // While memory is short, the limit is lower.
+                let are_all_retried = retried >= queue.runs().active_records().max(1);
+                retried >= MAX_UNACKNOWLEDGED || (are_all_retried && !queue.takes_due_records())
+            }
             Self::Ordered(_) | Self::Responders(_) => false,
         }
     }

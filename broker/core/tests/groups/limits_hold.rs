@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use felix_core::{
-    GroupRefusal, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, PublisherId, Requester,
+    GroupRefusal, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, MemoryPressure,
+    PublisherId, Requester,
 };
 use felix_wire::{ErrorCode, GroupKind, Offset, Outcome, SlowPolicy};
 
@@ -53,6 +54,20 @@ fn failed_records_at_the_limit_are_reported_until_one_is_done() {
     assert!(is_held_up(&leader), "the retries run");
     leader.settle(&task, &[settlement(Outcome::Ack, 500, 1)]).unwrap();
     assert!(!is_held_up(&leader));
+}
+
+#[test]
+fn fewer_failed_records_are_reported_while_memory_is_short() {
+    let (mut leader, mut task) = one_member(GroupKind::Shared);
+    task.progress.control_pressure = MemoryPressure::High;
+    leader.run(&mut task);
+    leader.store_records(1000);
+    let held = jobs_in(&leader.run(&mut task)).len() as u32;
+    assert!(held < 1000 && !leader.report(0).unwrap().retries.hold_up_shard);
+    leader
+        .settle(&task, &[settlement(Outcome::Nack, 0, held)])
+        .unwrap();
+    assert!(leader.report(0).unwrap().retries.hold_up_shard);
 }
 
 #[test]
