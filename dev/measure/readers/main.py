@@ -69,7 +69,11 @@ def metric(brokers: Brokers, name: str) -> float:
 
 def watch(brokers: Brokers, seconds: float) -> Window:
     def counters() -> list[float]:
-        names = ("felix_publish_records_total", "felix_publish_held_back_seconds_total", "felix_subscribe_held_back_seconds_total")
+        names = (
+            "felix_publish_records_total",
+            "felix_publish_held_back_seconds_total",
+            "felix_subscribe_held_back_seconds_total",
+        )
         return [*(metric(brokers, name) for name in names), time.monotonic()]
 
     first = counters()
