@@ -3,7 +3,7 @@
 //! Each stream whose log is read has a [`Rule`] that holds its publishers back for readers that they starve. So only the batches of
 //! that stream wait. One more rule holds all replays back for all publishers, because a replay takes the processor from everybody.
 
-mod balance;
+mod replay_detector;
 mod rule;
 
 use std::{
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time;
 
-use balance::Balance;
+use replay_detector::ReplayDetector;
 use rule::{FOR_PUBLISHERS, FOR_READERS, MAX_PAUSE, MAX_REST, MAX_WAIT, Rule};
 
 /// Batches of at most this size neither wait nor count for readers, so a small publisher keeps its latency beside those that flood
@@ -49,7 +49,7 @@ pub(crate) struct ReadersShare {
 
 #[derive(Debug, Default)]
 struct State {
-    streams: HashMap<Incarnation, ReadStream>,
+    streams: HashMap<Incarnation, StreamState>,
     /// `None` before the first replay.
     for_publishers: Option<Rule>,
     last_read: Option<Instant>,
@@ -57,9 +57,9 @@ struct State {
 
 /// A stream whose log was read lately.
 #[derive(Debug)]
-struct ReadStream {
+struct StreamState {
     for_readers: Rule,
-    balance: Balance,
+    detector: ReplayDetector,
     last_read_bytes: u64,
 }
 
@@ -70,7 +70,7 @@ impl ReadersShare {
         let replayed = state
             .streams
             .get(&stream)
-            .filter(|stream| stream.balance.is_replay());
+            .filter(|stream| stream.detector.is_replay());
         let Some((stream, rule)) = replayed.zip(state.for_publishers.as_mut()) else {
             return Duration::ZERO;
         };
@@ -87,9 +87,9 @@ impl ReadersShare {
         };
         stream.for_readers.record_favoured(read.bytes, now);
         stream.for_readers.record_scheduling_delay(read.scheduling_delay);
-        stream.balance.record_read(read.bytes);
+        stream.detector.record_read(read.bytes);
         stream.last_read_bytes = read.bytes;
-        if stream.balance.is_replay() {
+        if stream.detector.is_replay() {
             let rule = &mut state.for_publishers;
             let rule = rule.get_or_insert_with(|| Rule::new(&FOR_PUBLISHERS, now));
             rule.record_held(read.bytes, now);
@@ -118,7 +118,7 @@ impl ReadersShare {
         let Some(stream) = state.streams.get_mut(&stream) else {
             return Duration::ZERO;
         };
-        stream.balance.record_batch(bytes);
+        stream.detector.record_batch(bytes);
         if bytes <= SMALL_BATCH_BYTES {
             return Duration::ZERO;
         }
@@ -137,7 +137,7 @@ fn due_part(rule: &Rule, wait: Duration, bytes: u64) -> Duration {
 
 impl State {
     /// `None` if there are too many other streams.
-    fn find_or_add(&mut self, stream: Incarnation, now: Instant) -> Option<&mut ReadStream> {
+    fn find_or_add(&mut self, stream: Incarnation, now: Instant) -> Option<&mut StreamState> {
         let streams = &mut self.streams;
         if !streams.contains_key(&stream) {
             streams.retain(|_, stream| now < stream.for_readers.last_favoured() + MAX_REST);
@@ -145,9 +145,9 @@ impl State {
                 return None;
             }
         }
-        Some(streams.entry(stream).or_insert_with(|| ReadStream {
+        Some(streams.entry(stream).or_insert_with(|| StreamState {
             for_readers: Rule::new(&FOR_READERS, now),
-            balance: Balance::default(),
+            detector: ReplayDetector::default(),
             last_read_bytes: 0,
         }))
     }

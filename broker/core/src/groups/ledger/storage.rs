@@ -28,7 +28,7 @@ struct Pacing {
 
 /// The reasons why the log may have a later ack without an earlier one.
 #[derive(Clone, Copy, Debug, Default)]
-struct Doubts {
+struct AckUncertainty {
     /// Entries of the log are missing.
     may_lack_acks: bool,
     /// See [`GroupAccess::expect_older_leaders`](crate::GroupAccess::expect_older_leaders).
@@ -43,7 +43,7 @@ pub(crate) struct Storage {
     /// The next control batch has to contain the group.
     is_due: bool,
     pacing: Pacing,
-    doubts: Doubts,
+    uncertainty: AckUncertainty,
     /// The wall time of the last entry that recovery has applied.
     time: Duration,
     /// The offset after the last control batch that contains the group; 0 if there is none.
@@ -163,7 +163,7 @@ impl Storage {
 
     /// Recovery has found an entry. `follows` is the end of the one before it, if it says so.
     pub(super) fn recover(&mut self, resets: u64, time: Duration, follows: Option<Offset>) {
-        self.doubts.may_lack_acks |= self.doubts.precedes_hole;
+        self.uncertainty.may_lack_acks |= self.uncertainty.precedes_hole;
         self.resets = resets;
         self.time = time;
         self.last_entry_to = follows.unwrap_or(self.last_entry_to);
@@ -179,35 +179,35 @@ impl Storage {
 
     /// Whether the log may have a later ack without an earlier one, because entries are missing.
     pub(crate) const fn may_lack_acks(&self) -> bool {
-        self.doubts.may_lack_acks
+        self.uncertainty.may_lack_acks
     }
 
     pub(crate) const fn follows_older_leader(&self) -> bool {
-        self.doubts.follows_older_leader
+        self.uncertainty.follows_older_leader
     }
 
     pub(crate) const fn expect_older_leader(&mut self) {
-        self.doubts.follows_older_leader = true;
+        self.uncertainty.follows_older_leader = true;
     }
 
     /// Recovery has found a delta without the entries before it.
     pub(crate) const fn note_missing_entries(&mut self) {
-        self.doubts.may_lack_acks = true;
+        self.uncertainty.may_lack_acks = true;
     }
 
     /// The log has a hole after the group's last entry.
     pub(crate) const fn note_hole(&mut self) {
-        self.doubts.precedes_hole = true;
+        self.uncertainty.precedes_hole = true;
         self.write_whole();
     }
 
     /// A member resumes, and may repeat acks that are later than those in a hole.
     pub(crate) const fn note_claims(&mut self) {
-        self.doubts.may_lack_acks |= self.doubts.precedes_hole;
+        self.uncertainty.may_lack_acks |= self.uncertainty.precedes_hole;
     }
 
     pub(super) fn trust_acks(&mut self) {
-        self.doubts = Doubts::default();
+        self.uncertainty = AckUncertainty::default();
     }
 
     /// Records have failed. If that is deferred, their member is told that it is stored: a crash then only makes them come earlier,

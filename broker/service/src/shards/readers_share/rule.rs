@@ -29,7 +29,7 @@ const BURST: Duration = Duration::from_millis(20);
 
 /// The numbers in which the two uses of the rule differ.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct Parameters {
     /// The bytes of the favoured side for each byte of the other, at which it may be starved. With fewer, it is slow by itself.
     starved: Range<f64>,
     /// During a hold, the held side gets this many bytes for each byte of the other.
@@ -44,7 +44,7 @@ pub(super) struct Terms {
 
 /// Publishers write less than is read, so that the readers catch up. Starved readers get a sixth to a quarter. They gain
 /// more than the publishers lose, because reading costs less than publishing. A reader that is limited by its link gains less.
-pub(super) const FOR_READERS: Terms = Terms {
+pub(super) const FOR_READERS: Parameters = Parameters {
     starved: 1.0 / 16.0..1.0,
     held_per_favoured: 0.75,
     min_gain_per_loss: 1.0,
@@ -53,7 +53,7 @@ pub(super) const FOR_READERS: Terms = Terms {
 };
 
 /// Publishing a byte costs several times as much as reading it. The rest is long, because publishers with a fixed rate cannot gain.
-pub(super) const FOR_PUBLISHERS: Terms = Terms {
+pub(super) const FOR_PUBLISHERS: Parameters = Parameters {
     starved: f64::MIN_POSITIVE..0.5,
     held_per_favoured: 1.5,
     min_gain_per_loss: 0.0,
@@ -63,7 +63,7 @@ pub(super) const FOR_PUBLISHERS: Terms = Terms {
 
 #[derive(Debug)]
 pub(super) struct Rule {
-    terms: &'static Terms,
+    parameters: &'static Parameters,
     phase: Phase,
     tally: Tally,
     last_favoured: Instant,
@@ -107,13 +107,13 @@ struct Rates {
 }
 
 impl Rule {
-    pub(super) const fn new(terms: &'static Terms, now: Instant) -> Self {
+    pub(super) const fn new(parameters: &'static Parameters, now: Instant) -> Self {
         Self {
-            terms,
+            parameters,
             phase: Phase::Watching,
             tally: Tally::new(now),
             last_favoured: now,
-            next_rest: terms.first_rest,
+            next_rest: parameters.first_rest,
         }
     }
 
@@ -149,7 +149,7 @@ impl Rule {
         self.tally.held_squares += (bytes as f64).powi(2);
         if let Phase::Holding(hold) = &mut self.phase {
             let least = hold.free.held * MIN_KEPT_RATIO;
-            let pace = least.max(self.tally.rates(now).favoured * self.terms.held_per_favoured);
+            let pace = least.max(self.tally.rates(now).favoured * self.parameters.held_per_favoured);
             let earliest = now.checked_sub(BURST).unwrap_or(now);
             let turn = hold.allowed_at.clamp(earliest, now + MAX_WAIT);
             hold.allowed_at = turn + Duration::from_secs_f64(bytes as f64 / pace);
@@ -172,7 +172,7 @@ impl Rule {
             Phase::Resting(_) => Phase::Watching,
             Phase::Watching if has_paused => Phase::Watching,
             Phase::Watching if elapsed < WINDOW => return,
-            Phase::Watching if self.tally.shows_starvation(self.terms) => Phase::Holding(Hold {
+            Phase::Watching if self.tally.shows_starvation(self.parameters) => Phase::Holding(Hold {
                 free: self.tally.rates(now),
                 allowed_at: now,
                 passed_checks: 0,
@@ -180,11 +180,11 @@ impl Rule {
             Phase::Watching => Phase::Watching,
             Phase::Holding(hold) if has_paused && hold.passed_checks == 0 => self.begin_rest(),
             Phase::Holding(_) if has_paused || elapsed >= MAX_HOLD => {
-                self.next_rest = self.terms.first_rest;
+                self.next_rest = self.parameters.first_rest;
                 Phase::Watching
             }
             Phase::Holding(hold) if elapsed < WINDOW * (hold.passed_checks + 1) => return,
-            Phase::Holding(hold) if hold.has_helped(self.tally.rates(now), self.terms) => {
+            Phase::Holding(hold) if hold.has_helped(self.tally.rates(now), self.parameters) => {
                 hold.passed_checks += 1;
                 return;
             }
@@ -201,10 +201,10 @@ impl Rule {
 }
 
 impl Hold {
-    fn has_helped(&self, rates: Rates, terms: &Terms) -> bool {
+    fn has_helped(&self, rates: Rates, parameters: &Parameters) -> bool {
         let gain = rates.favoured - self.free.favoured;
         let loss = self.free.held - rates.held;
-        gain >= loss * terms.min_gain_per_loss && gain >= self.free.favoured * terms.min_growth
+        gain >= loss * parameters.min_gain_per_loss && gain >= self.free.favoured * parameters.min_growth
     }
 }
 
@@ -229,10 +229,10 @@ impl Tally {
         }
     }
 
-    fn shows_starvation(&self, terms: &Terms) -> bool {
+    fn shows_starvation(&self, parameters: &Parameters) -> bool {
         let is_saturated = self.delays > 0 && self.sum_of_delays >= SATURATED_DELAY * self.delays;
         let ratio = self.favoured_bytes as f64 / self.held_bytes as f64;
-        is_saturated && terms.starved.contains(&ratio)
+        is_saturated && parameters.starved.contains(&ratio)
     }
 }
 

@@ -257,10 +257,10 @@ fn a_replay_keeps_its_rate_beside_publishers_that_want_no_more() {
 #[test]
 fn any_wait_is_bounded_and_follows_recent_bytes_of_the_other_side() {
     let mut longest = Duration::ZERO;
-    for (seed, terms) in (0..20).zip([&FOR_READERS, &FOR_PUBLISHERS].into_iter().cycle()) {
+    for (seed, parameters) in (0..20).zip([&FOR_READERS, &FOR_PUBLISHERS].into_iter().cycle()) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut now = Instant::now();
-        let mut rule = Rule::new(terms, now);
+        let mut rule = Rule::new(parameters, now);
         for _ in 0..1000 {
             now += Duration::from_micros(random.random_range(0..20_000));
             let bytes = random.random_range(0..1 << 20);

@@ -5,14 +5,14 @@ const READ_PER_PUBLISHED: i64 = 64;
 /// Bounds how long former reads and batches count.
 const MAX_SURPLUS: i64 = 256 << 20;
 
-/// The reads of a stream's logs against its batches.
+/// Compares the bytes that are read from a stream with those that are published to it.
 #[derive(Debug, Default)]
-pub(super) struct Balance {
+pub(super) struct ReplayDetector {
     /// The bytes that were read beyond [`READ_PER_PUBLISHED`].
     surplus: i64,
 }
 
-impl Balance {
+impl ReplayDetector {
     pub(super) const fn is_replay(&self) -> bool {
         self.surplus > 0
     }
@@ -32,13 +32,13 @@ mod tests {
 
     #[test]
     fn a_replay_ends_and_begins_soon_whatever_came_before() {
-        let mut balance = Balance::default();
-        balance.record_read(1 << 40);
-        assert!(balance.is_replay());
-        balance.record_batch(4 << 20);
-        assert!(!balance.is_replay());
-        balance.record_batch(1 << 40);
-        balance.record_read(257 << 20);
-        assert!(balance.is_replay());
+        let mut detector = ReplayDetector::default();
+        detector.record_read(1 << 40);
+        assert!(detector.is_replay());
+        detector.record_batch(4 << 20);
+        assert!(!detector.is_replay());
+        detector.record_batch(1 << 40);
+        detector.record_read(257 << 20);
+        assert!(detector.is_replay());
     }
 }
