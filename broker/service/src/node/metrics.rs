@@ -117,12 +117,16 @@ impl Metrics {
         register(registry, &PUBLISH_REQUESTS, counters(refused.chain([stored])));
         register(registry, &PUBLISH_RECORDS, self.publish_records.clone());
         register(registry, &PUBLISH_BYTES, self.publish_bytes.clone());
-        for (metric, seconds) in [
-            (&PUBLISH_HELD_BACK, &self.publish_held_back_seconds),
-            (&SUBSCRIBE_HELD_BACK, &self.subscribe_held_back_seconds),
-        ] {
-            register(registry, metric, seconds.clone());
-        }
+        register(
+            registry,
+            &PUBLISH_HELD_BACK,
+            self.publish_held_back_seconds.clone(),
+        );
+        register(
+            registry,
+            &SUBSCRIBE_HELD_BACK,
+            self.subscribe_held_back_seconds.clone(),
+        );
         register(registry, &SUBSCRIBE_RECORDS, self.subscribe_records.clone());
         register(registry, &SUBSCRIBE_BYTES, self.subscribe_bytes.clone());
         register(registry, &UNPACKED_BYTES, self.unpacked_bytes.clone());

@@ -180,7 +180,8 @@ fn check_dead_letters(
     Ok(())
 }
 
-/// Refuses a group that is not a shared one, that cannot be created, or that would skip a backlog. Where that cannot be told in time, the leaders refuse the member.
+/// Refuses a group that is not a shared one, that cannot be created, or that would skip a backlog. If the first two cannot be told in
+/// time, the leaders refuse the member.
 async fn check_groups(
     client: &Client,
     coordinator: &CoordinatorState,
