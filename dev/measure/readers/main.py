@@ -43,9 +43,9 @@ class Case:
 
 
 CASES = (
-    Case("a slow reader", 0.8, may_hold_back=False, pause_seconds=0.2),
+    Case("a slow reader", 0.85, may_hold_back=False, pause_seconds=0.2),
     Case("a reader on a link of 50 MB/s", 0.8, seconds_per_record=RECORD_BYTES / 50e6),
-    Case("a stopped reader", 0.8, may_hold_back=False, has_stopped=True),
+    Case("a stopped reader", 0.85, may_hold_back=False, has_stopped=True),
     Case("a reader that catches up", 0.5),
     Case("twenty that replay", 0.5, readers=20),
 )
