@@ -8,6 +8,7 @@ mod cluster;
 mod defaults;
 pub(crate) mod format;
 mod group_names;
+mod groups;
 mod growth;
 mod limits;
 mod locations;
@@ -36,6 +37,7 @@ pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, kafka_node_id};
 pub use defaults::Omitted;
 pub use group_names::{GroupNames, NameRefusal, NameUse, SharedName, WITHOUT_NAMESPACE};
+pub use groups::{GroupEntry, GroupSource, MAX_GROUPS_OF_STREAM, SettingsRefusal};
 pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
 pub use locations::{NODE_GRAMMAR, ZONE_GRAMMAR, is_node, is_zone};
@@ -126,6 +128,9 @@ pub struct StreamEntry {
     /// Which namespaces use the names of its groups and named subscriptions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub group_names: GroupNames,
+    /// The settings of its groups, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub groups: BTreeMap<String, GroupEntry>,
 }
 
 /// Fields with their default value are not serialised, so that brokers which do not know them can read the document.
@@ -219,6 +224,9 @@ pub enum ChangeError {
     /// The stream does not fit its team's budget, or the volumes.
     #[error(transparent)]
     Budget(#[from] BudgetRefusal),
+    /// A group does not get these settings.
+    #[error(transparent)]
+    Group(#[from] SettingsRefusal),
 }
 
 impl Catalogue {
@@ -419,6 +427,7 @@ impl Catalogue {
         let entry = self.streams.get_mut(name).ok_or(ChangeError::NotFound)?;
         entry.check_owner(owner)?;
         let changed = entry.owner.take().is_some();
+        entry.release_groups();
         self.version += u64::from(changed);
         Ok(changed)
     }
@@ -491,6 +500,7 @@ impl StreamEntry {
             shards: vec![ShardEntry::NEW; usize::from(put.spec.shards)],
             growths: Vec::new(),
             group_names: GroupNames::default(),
+            groups: BTreeMap::new(),
         };
         entry.set_spec(put.spec.clone());
         entry

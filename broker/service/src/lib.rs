@@ -66,6 +66,7 @@ pub mod read {
 pub mod groups {
     pub use crate::{
         service::{
+            group_settings::{MemberSettings, admit_member_settings},
             hosted_member::{HostedMember, MemberOptions},
             member::GroupMember,
             share_settings::change_share_settings,

@@ -215,7 +215,10 @@ async fn is_in_shard(context: &BrokerContext, shard: &LocalShard, name: &Subscri
 }
 
 /// The groups and named subscriptions at the leader of shard 0, which decides whether a name exists.
-async fn names_in_use(context: &BrokerContext, stream: &Stream) -> Result<BTreeSet<String>, RequestError> {
+pub(super) async fn names_in_use(
+    context: &BrokerContext,
+    stream: &Stream,
+) -> Result<BTreeSet<String>, RequestError> {
     let first = [ShardId(0)];
     let leader = find_location(stream, ShardId(0))?.broker;
     let groups = ListGroups(stream.name().to_string());

@@ -10,7 +10,9 @@ use felix_admin::ErrorBody;
 use felix_broker_service::{
     RequestError, streams::CatalogueError, table::ControlStateError, wiring::UploadError,
 };
-use felix_catalogue::{BudgetRefusal, ChangeError, GrowthRefusal, RestoreRefusal, SwapError};
+use felix_catalogue::{
+    BudgetRefusal, ChangeError, GrowthRefusal, RestoreRefusal, SettingsRefusal, SwapError,
+};
 use felix_wire::{ErrorCode, ErrorKind};
 
 /// An error with its status; the body says whether to try again.
@@ -212,6 +214,14 @@ impl From<ChangeError> for ApiError {
                     BudgetRefusal::UnknownTeam(_) => "UnknownTeam",
                     BudgetRefusal::OverBudget(_) => "OverBudget",
                     BudgetRefusal::NoRoom(_) => "NoRoom",
+                };
+                conflict(code, ErrorKind::DoNotRetry)
+            }
+            ChangeError::Group(refusal) => {
+                let code = match refusal {
+                    SettingsRefusal::Owned { .. } => "OwnedByAnother",
+                    SettingsRefusal::Order { .. } => "Immutable",
+                    SettingsRefusal::TooMany(..) => ErrorCode::TooManyGroups.name(),
                 };
                 conflict(code, ErrorKind::DoNotRetry)
             }

@@ -1,0 +1,283 @@
+//! The stored settings of a stream's consumer groups, and who may change them. They are beside the stream's spec, so that a client
+//! which knows no groups cannot remove them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Catalogue, ChangeError, StreamEntry};
+use crate::{GroupSettings, GroupSpec};
+
+/// The most groups of a stream that have settings. A shard has room for as many groups.
+pub const MAX_GROUPS_OF_STREAM: usize = 100;
+/// The most in the cluster. The document is rewritten as a whole on each change.
+const MAX_GROUPS: usize = 10_000;
+/// The most on the streams of one team, so that no team keeps the others from having any.
+const MAX_GROUPS_OF_TEAM: usize = 1000;
+
+/// The catalogue's entry for one group of a stream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct GroupEntry {
+    /// Who has given the settings.
+    pub source: GroupSource,
+    /// When the group was declared, or a member first gave it settings, in nanoseconds since 1970.
+    pub since_ns: u64,
+    /// The settings.
+    pub spec: GroupSpec,
+}
+
+/// Who has given a group its settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum GroupSource {
+    /// The latest member that gave any. The group is not declared.
+    Member,
+    /// A command has declared the group.
+    Command,
+    /// The stream's owner, a FelixStream, has declared the group, and only it may change that.
+    Owner,
+}
+
+/// Why a group does not get these settings.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingsRefusal {
+    /// The stream's owner declares the group.
+    #[error("group {group} is declared by {owner}; change or remove it in spec.groups there")]
+    Owned {
+        /// The group's name.
+        group: String,
+        /// The stream's owner.
+        owner: String,
+    },
+    /// The group exists with the other kind.
+    #[error(
+        "ordered cannot change, and group {group} is {}; use another name, or delete the group with its position",
+        if *.is_ordered { "ordered" } else { "not ordered" }
+    )]
+    Order {
+        /// The group's name.
+        group: String,
+        /// What the group is.
+        is_ordered: bool,
+    },
+    /// A limit is reached.
+    #[error("at most {0} groups of {1} can have settings; delete groups that are not needed")]
+    TooMany(usize, &'static str),
+}
+
+impl GroupEntry {
+    /// Whether a FelixStream or a command has declared the group.
+    pub fn is_declared(&self) -> bool {
+        self.source != GroupSource::Member
+    }
+
+    /// What holds for the group.
+    pub fn settings(&self) -> GroupSettings {
+        self.spec.settings(self.is_declared())
+    }
+}
+
+impl StreamEntry {
+    /// Its declared groups with their names.
+    pub fn declared_groups(&self) -> impl Iterator<Item = (&String, &GroupEntry)> {
+        self.groups.iter().filter(|(_, group)| group.is_declared())
+    }
+
+    /// Refuses a group that the stream's owner declares.
+    ///
+    /// # Errors
+    /// [`SettingsRefusal::Owned`].
+    pub fn check_group_is_unowned(&self, group: &str) -> Result<(), SettingsRefusal> {
+        match (self.groups.get(group), &self.owner) {
+            (Some(entry), Some(owner)) if entry.source == GroupSource::Owner => Err(SettingsRefusal::Owned {
+                group: group.to_owned(),
+                owner: owner.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// The groups of a stream without an owner stay declared, and commands may change them.
+    pub(super) fn release_groups(&mut self) {
+        for group in self.groups.values_mut() {
+            if group.source == GroupSource::Owner {
+                group.source = GroupSource::Command;
+            }
+        }
+    }
+}
+
+impl Catalogue {
+    /// The entry of a group, if it has one.
+    pub fn group(&self, stream: &str, group: &str) -> Option<&GroupEntry> {
+        self.streams.get(stream)?.groups.get(group)
+    }
+
+    /// What holds for a group now: its entry, or else Kafka's settings of its name, or else the defaults.
+    pub fn group_settings(&self, stream: &str, group: &str) -> GroupSettings {
+        self.group(stream, group)
+            .map(GroupEntry::settings)
+            .or_else(|| self.share_settings(group).map(GroupSettings::of_share_group))
+            .unwrap_or_default()
+    }
+
+    /// Declares a group by a command, or replaces its settings. The caller has checked its name and its dead-letter stream.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn declare_group(
+        &mut self,
+        stream: &str,
+        group: &str,
+        spec: GroupSpec,
+        now_ns: u64,
+    ) -> Result<(), ChangeError> {
+        let entry = self.streams.get(stream).ok_or(ChangeError::NotFound)?;
+        entry.check_group_is_unowned(group)?;
+        let mut groups = entry.groups.clone();
+        insert(&mut groups, group, spec, GroupSource::Command, now_ns)?;
+        self.put_groups(stream, groups)
+    }
+
+    /// Replaces the groups that the stream's owner declares. It takes over those of the same names that others have given settings.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn declare_groups_of_owner(
+        &mut self,
+        stream: &str,
+        owner: &str,
+        specs: &BTreeMap<String, GroupSpec>,
+        now_ns: u64,
+    ) -> Result<(), ChangeError> {
+        let entry = self.streams.get(stream).ok_or(ChangeError::NotFound)?;
+        if entry.owner.as_deref() != Some(owner) {
+            let owner = entry.owner.clone().unwrap_or_else(|| "nobody".to_owned());
+            return Err(ChangeError::OwnedByAnother { owner });
+        }
+        let mut groups = entry.groups.clone();
+        groups.retain(|name, group| group.source != GroupSource::Owner || specs.contains_key(name));
+        for (name, spec) in specs {
+            insert(&mut groups, name, spec.clone(), GroupSource::Owner, now_ns)?;
+        }
+        self.put_groups(stream, groups)
+    }
+
+    /// Stores what a member gives a group. A declared group stays as it is.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn store_member_settings(
+        &mut self,
+        stream: &str,
+        group: &str,
+        spec: GroupSpec,
+        now_ns: u64,
+    ) -> Result<(), ChangeError> {
+        let entry = self.streams.get(stream).ok_or(ChangeError::NotFound)?;
+        if entry.groups.get(group).is_some_and(GroupEntry::is_declared) {
+            return Ok(());
+        }
+        let mut groups = entry.groups.clone();
+        insert(&mut groups, group, spec, GroupSource::Member, now_ns)?;
+        self.put_groups(stream, groups)
+    }
+
+    /// Removes a group's declaration, or what its members have given it. Returns whether it had either.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn remove_group_settings(&mut self, stream: &str, group: &str) -> Result<bool, ChangeError> {
+        let entry = self.streams.get_mut(stream).ok_or(ChangeError::NotFound)?;
+        entry.check_group_is_unowned(group)?;
+        let was_stored = entry.groups.remove(group).is_some();
+        self.version += u64::from(was_stored);
+        Ok(was_stored)
+    }
+
+    /// Removes what members have given before `before_ns` to groups that are not `in_use`. The groups of a memory stream end without a
+    /// deletion.
+    pub fn forget_ended_groups(&mut self, stream: &str, in_use: &BTreeSet<String>, before_ns: u64) {
+        let Some(entry) = self.streams.get_mut(stream) else {
+            return;
+        };
+        let count = entry.groups.len();
+        entry.groups.retain(|name, group| {
+            group.is_declared() || in_use.contains(name) || group.since_ns >= before_ns
+        });
+        self.version += u64::from(entry.groups.len() < count);
+    }
+
+    fn put_groups(&mut self, stream: &str, groups: BTreeMap<String, GroupEntry>) -> Result<(), ChangeError> {
+        let entry = self.streams.get(stream).ok_or(ChangeError::NotFound)?;
+        if entry.groups == groups {
+            return Ok(());
+        }
+        self.check_room_for_groups(entry, groups.len())?;
+        if let Some(entry) = self.streams.get_mut(stream) {
+            entry.groups = groups;
+        }
+        self.version += 1;
+        Ok(())
+    }
+
+    /// Whether `stream` may have settings for `count` groups.
+    fn check_room_for_groups(&self, stream: &StreamEntry, count: usize) -> Result<(), ChangeError> {
+        if !self.is_finalized() {
+            return Err(ChangeError::NotFinalized {
+                field: "storing the settings of a group",
+            });
+        }
+        let added = count.saturating_sub(stream.groups.len());
+        let mut in_cluster = added;
+        let mut in_team = added;
+        for other in self.streams.values() {
+            in_cluster += other.groups.len();
+            if other.spec.team == stream.spec.team {
+                in_team += other.groups.len();
+            }
+        }
+        if added == 0 {
+            Ok(())
+        } else if count > MAX_GROUPS_OF_STREAM {
+            Err(SettingsRefusal::TooMany(MAX_GROUPS_OF_STREAM, "a stream").into())
+        } else if stream.spec.team.is_some() && in_team > MAX_GROUPS_OF_TEAM {
+            Err(SettingsRefusal::TooMany(MAX_GROUPS_OF_TEAM, "a team's streams").into())
+        } else if in_cluster > MAX_GROUPS {
+            Err(SettingsRefusal::TooMany(MAX_GROUPS, "a cluster").into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// A declared group keeps the time of its first declaration, from which its start counts.
+fn insert(
+    groups: &mut BTreeMap<String, GroupEntry>,
+    name: &str,
+    spec: GroupSpec,
+    source: GroupSource,
+    now_ns: u64,
+) -> Result<(), ChangeError> {
+    spec.check()?;
+    let present = groups.get(name);
+    if present.is_some_and(|present| present.is_declared() && present.spec.ordered != spec.ordered) {
+        let refusal = SettingsRefusal::Order {
+            group: name.to_owned(),
+            is_ordered: !spec.ordered,
+        };
+        return Err(refusal.into());
+    }
+    let continued = present.filter(|present| present.is_declared() || source == GroupSource::Member);
+    let entry = GroupEntry {
+        source,
+        since_ns: continued.map_or(now_ns, |present| present.since_ns),
+        spec,
+    };
+    groups.insert(name.to_owned(), entry);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

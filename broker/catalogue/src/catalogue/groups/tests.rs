@@ -1,0 +1,149 @@
+//! Tests of who may give a group its settings, and of their limits.
+
+use super::*;
+use crate::{PutStream, Release, StreamSpec};
+
+const OWNER: &str = "felixstream/shop/orders";
+
+fn put_orders(catalogue: &mut Catalogue, shards: u16) {
+    let put = PutStream {
+        name: "orders",
+        owner: OWNER,
+        expected_version: None,
+        spec: StreamSpec {
+            shards,
+            ..StreamSpec::default()
+        },
+        incarnation: "1",
+        now_ms: 0,
+    };
+    catalogue.put_stream(put).unwrap();
+}
+
+fn with_orders(release: Release) -> Catalogue {
+    let mut catalogue = Catalogue::with_formats("c", release);
+    put_orders(&mut catalogue, 1);
+    catalogue
+}
+
+fn letters(stream: &str) -> GroupSpec {
+    GroupSpec {
+        dead_letters: Some(stream.to_owned()),
+        ..GroupSpec::default()
+    }
+}
+
+fn letters_of_payers(catalogue: &Catalogue) -> Option<String> {
+    catalogue.group_settings("orders", "payers").dead_letters
+}
+
+#[test]
+fn a_declaration_of_a_group_precedes_members_and_those_precede_kafkas_settings() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    let kafka = [("errors.deadletterqueue.topic.name".to_owned(), "kafka".to_owned())];
+    catalogue.put_share_settings("payers", kafka.into()).unwrap();
+    assert_eq!(letters_of_payers(&catalogue).unwrap(), "kafka");
+    for stream in ["first", "second"] {
+        catalogue
+            .store_member_settings("orders", "payers", letters(stream), 1)
+            .unwrap();
+        assert_eq!(letters_of_payers(&catalogue).unwrap(), stream);
+    }
+    let version = catalogue.version();
+    catalogue
+        .store_member_settings("orders", "payers", letters("second"), 2)
+        .unwrap();
+    assert_eq!(catalogue.version(), version);
+
+    catalogue
+        .declare_group("orders", "payers", letters("declared"), 3)
+        .unwrap();
+    catalogue
+        .store_member_settings("orders", "payers", letters("third"), 4)
+        .unwrap();
+    put_orders(&mut catalogue, 2);
+    assert_eq!(letters_of_payers(&catalogue).unwrap(), "declared");
+    assert_eq!(catalogue.group("orders", "payers").unwrap().since_ns, 3);
+}
+
+#[test]
+fn only_the_owner_changes_its_groups_until_it_releases_the_stream() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    catalogue
+        .declare_group("orders", "auditors", GroupSpec::default(), 1)
+        .unwrap();
+    let specs = BTreeMap::from([("payers".to_owned(), letters("dead"))]);
+    catalogue
+        .declare_groups_of_owner("orders", "other", &specs, 1)
+        .unwrap_err();
+    catalogue
+        .declare_groups_of_owner("orders", OWNER, &specs, 1)
+        .unwrap();
+    let refused = catalogue.declare_group("orders", "payers", letters("other"), 2);
+    assert!(refused.unwrap_err().to_string().contains(OWNER));
+    catalogue.remove_group_settings("orders", "payers").unwrap_err();
+
+    let mut without = catalogue.clone();
+    without
+        .declare_groups_of_owner("orders", OWNER, &BTreeMap::new(), 2)
+        .unwrap();
+    assert_eq!(
+        Vec::from_iter(without.streams["orders"].groups.keys()),
+        ["auditors"]
+    );
+
+    catalogue.release_owner("orders", OWNER, None).unwrap();
+    put_orders(&mut catalogue, 1);
+    assert_eq!(catalogue.remove_group_settings("orders", "payers"), Ok(true));
+}
+
+#[test]
+fn the_order_of_a_declared_group_cannot_change() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    catalogue
+        .declare_group("orders", "payers", GroupSpec::default(), 1)
+        .unwrap();
+    let ordered = GroupSpec {
+        ordered: true,
+        ..GroupSpec::default()
+    };
+    let refused = catalogue
+        .declare_group("orders", "payers", ordered, 2)
+        .unwrap_err();
+    assert!(refused.to_string().contains("payers is not ordered"), "{refused}");
+}
+
+#[test]
+fn the_settings_of_groups_wait_for_the_upgrade() {
+    let mut catalogue = with_orders(Release::PREVIOUS);
+    let refused = catalogue.store_member_settings("orders", "payers", letters("dead"), 1);
+    assert!(matches!(refused, Err(ChangeError::NotFinalized { .. })));
+    catalogue
+        .declare_groups_of_owner("orders", OWNER, &BTreeMap::new(), 1)
+        .unwrap();
+    assert!(!serde_json::to_string(&catalogue).unwrap().contains("\"groups\""));
+}
+
+#[test]
+fn ended_groups_make_room_for_the_settings_of_others() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    catalogue
+        .declare_group("orders", "0", GroupSpec::default(), 0)
+        .unwrap();
+    for number in 1..MAX_GROUPS_OF_STREAM as u64 {
+        catalogue
+            .store_member_settings("orders", &number.to_string(), letters("dead"), number)
+            .unwrap();
+    }
+    catalogue
+        .store_member_settings("orders", "more", letters("dead"), 100)
+        .unwrap_err();
+    catalogue
+        .store_member_settings("orders", "1", letters("other"), 100)
+        .unwrap();
+    catalogue.forget_ended_groups("orders", &["7".to_owned()].into(), 99);
+    assert_eq!(
+        Vec::from_iter(catalogue.streams["orders"].groups.keys()),
+        ["0", "7", "99"]
+    );
+}
