@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `ledger` | which offsets are unacknowledged, and how much of that the log has |
 //! | `header`, `members`, `records`, `limits`, `timer` | settings and origin; sessions, credit and outboxes; the bytes; memory pressure; the time |
+//! | `last_errors` | why jobs have failed |
 //! | `queue` | all of these together, and the steps that involve several |
 //! | `kind` | shared, ordered or responders: their state, and how each dispatches |
 //! | `group` | a queue and its kind, with the operations of members |
@@ -33,6 +34,7 @@ mod failed_jobs;
 mod group;
 mod header;
 mod kind;
+mod last_errors;
 mod ledger;
 mod limits;
 mod members;
@@ -188,6 +190,12 @@ impl Groups {
     pub fn member_count(&self, name: &SubscriptionName) -> usize {
         let group = self.groups.get(name);
         group.map_or(0, |group| group.queue().members.len())
+    }
+
+    /// Why the unfinished job at `offset` has last failed, if this leader knows.
+    pub fn last_error(&self, name: &SubscriptionName, offset: Offset) -> Option<&str> {
+        let queue = self.groups.get(name)?.queue();
+        queue.last_errors.of(offset, queue.runs().at(offset)?)
     }
 
     /// The offsets for which a group needs a [`CutoffFilter`](crate::CutoffFilter). It gets lower ones only again, as by a redrive.

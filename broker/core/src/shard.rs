@@ -8,6 +8,7 @@ mod filters;
 mod groups;
 mod hosted;
 mod ids;
+mod last_errors;
 mod read;
 mod recovery;
 mod replicated;

@@ -190,6 +190,7 @@ impl Group {
         self.began_at = None;
         self.queue.header.reset(origin);
         self.queue.ledger.reset(offset);
+        self.queue.last_errors.forget(ALL_OFFSETS);
         self.queue.members.clear();
         self.kind.reset();
         Ok(())
@@ -204,8 +205,18 @@ impl Group {
     /// The log ends at `end` now.
     pub(super) fn truncate(&mut self, end: Offset) {
         self.queue.ledger.truncate(end);
+        self.queue.last_errors.forget(end..ALL_OFFSETS.end);
         self.queue.members.truncate(end);
         self.kind.forget_checked_times();
+    }
+
+    /// See [`GroupAccess::note_error`](crate::GroupAccess::note_error).
+    pub(crate) fn note_error(&mut self, offset: Offset, reason: &str) {
+        let queue = &mut self.queue;
+        if let Some(run) = queue.runs().at(offset) {
+            let is_throttled = queue.limits.is_throttled();
+            queue.last_errors.note(offset, run.losses, reason, is_throttled);
+        }
     }
 
     /// Bytes of memory, without those of kept batches.

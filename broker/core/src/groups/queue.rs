@@ -13,6 +13,7 @@ use super::{
     consumer::Consumer,
     context::Context,
     header::Header,
+    last_errors::LastErrors,
     ledger::{Ledger, Run, Runs, State},
     limits::{Limits, MIN_SHARE},
     members::{Connection, Member, Members},
@@ -30,6 +31,7 @@ pub(crate) struct Queue {
     pub(crate) records: Records,
     pub(crate) limits: Limits,
     pub(crate) timer: Timer,
+    pub(crate) last_errors: LastErrors,
     /// How many records this leader has dispatched again.
     redeliveries: u64,
 }
@@ -43,6 +45,7 @@ impl Queue {
             records: Records::default(),
             limits: Limits::default(),
             timer,
+            last_errors: LastErrors::default(),
             redeliveries: 0,
         }
     }
@@ -187,6 +190,7 @@ impl Queue {
     /// Acknowledges the offsets of `range`, and frees what was kept for them.
     pub(crate) fn acknowledge(&mut self, range: Range<Offset>) {
         self.ledger.acknowledge(range.clone());
+        self.last_errors.forget(range.clone());
         self.drop_acknowledged_batches(range);
     }
 

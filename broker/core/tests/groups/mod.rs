@@ -9,6 +9,7 @@ mod deltas_skip_nothing;
 mod each_key_goes_on_by_itself;
 mod failed_jobs_are_known_without_members;
 mod gaps;
+mod last_errors_are_kept;
 mod late_acks_keep_the_order;
 mod leader;
 mod limits_hold;

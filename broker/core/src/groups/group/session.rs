@@ -5,7 +5,9 @@ mod isolated;
 mod poll;
 mod settle;
 
-use felix_wire::{BeginJob, MemberCredit, MemberOptions, Outcome, Reply, Settlement, ShardId, StuckKey};
+use felix_wire::{
+    BeginJob, MemberCredit, MemberOptions, Offset, Outcome, Reply, Settlement, ShardId, StuckKey,
+};
 
 use super::dispatch::dispatch;
 use crate::effect::{Answer, Effect};
@@ -117,6 +119,17 @@ impl<'a> Session<'a> {
             .change_holds(job.offset..job.offset.plus(1), |run, hold| {
                 run.held_by(hold.member, run.goes_alone()).state
             });
+        Ok(())
+    }
+
+    /// See [`GroupAccess::note_failure`](crate::GroupAccess::note_failure).
+    pub(crate) fn note_failure(&mut self, offset: Offset, reason: &str) -> Result<(), GroupRefusal> {
+        let is_stale = self.connection()?.claims() == Some(Claims::Stale);
+        if !is_stale && self.queue.runs().at(offset).is_some() {
+            let is_throttled = self.queue.limits.is_throttled();
+            // The nack sets the job's losses to 0, also if it is still to come.
+            self.queue.last_errors.note(offset, 0, reason, is_throttled);
+        }
         Ok(())
     }
 

@@ -20,7 +20,8 @@ impl Queue {
     pub(crate) fn bytes(&self) -> u64 {
         let records = self.runs().active_records().min(MAX_UNACKNOWLEDGED);
         let runs = records.max(self.runs().active_runs() as u64);
-        (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES + runs * RANGE_BYTES + self.postponed_bytes()
+        let entries = (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES;
+        entries + runs * RANGE_BYTES + self.postponed_bytes() + self.last_errors.bytes()
     }
 
     /// The part of [`Self::bytes`] for the postponed and scheduled records.
