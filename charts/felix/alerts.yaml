@@ -175,6 +175,28 @@ groups:
           runbook_url: docs/src/alerts.md#felixgroupheldupbykey
           summary: Stuck jobs hold up the other jobs of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
           description: Group {{ $labels.group }} waits in {{ $value }} of its shards. `kubectl felix groups {{ $labels.stream }}` says why.
+      # The two alerts above have the other reasons. A shard without members is left out only if the whole group has none.
+      - alert: FelixGroupStopped
+        expr: |-
+          (
+            sum by (namespace, felix_cluster, stream, group, reason) (label_replace(felix_group_stopped_shards{stream!~"_others|felix-bench-[0-9a-f-]{36}",reason!~"failed_jobs|stuck_key|parent_shard"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+            unless ignoring (reason) max by (namespace, felix_cluster, stream, group) (label_replace(felix_group_members, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
+          )
+          * on (namespace, stream, group) group_left (team) (
+            label_replace(
+              label_replace(group by (namespace, stream, group) (felix_group_stopped_shards), "team", "$1", "stream", "([^.]*)[.].*"),
+              "team", "$1", "group", "(?:kafka:)?([^.]*)[.].*"
+            ) and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream, group) (felix_group_stopped_shards)
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixgroupstopped
+          summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} finishes no jobs ({{ $labels.reason }})
+          description: >-
+            It has stopped in {{ $value }} of its shards. `kubectl felix groups show {{ $labels.stream }} {{ $labels.group }}` says why, and lists its jobs.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
       - alert: FelixVolumeNearlyFull
         expr: clamp_min(felix_volume_free_bytes - felix_volume_kept_bytes, 0) / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes

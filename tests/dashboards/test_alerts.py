@@ -27,6 +27,11 @@ felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="grown"} 
 felix_group_waiting_shards{pod="demo-broker-1",stream="hooks",group="grown"} 3
 felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="lagging"} 0
 felix_group_waiting_shards{pod="demo-broker-1",stream="hooks",group="lagging"} 3
+felix_group_stopped_shards{pod="demo-broker-0",stream="hooks",group="shop.full",reason="stuck_key"} 1
+felix_group_stopped_shards{pod="demo-broker-0",stream="hooks",group="shop.ledger",reason="first_job"} 1
+felix_group_stopped_shards{pod="demo-broker-1",stream="hooks",group="shop.ledger",reason="first_job"} 2
+felix_group_stopped_shards{pod="demo-broker-0",stream="hooks",group="unused",reason="no_members"} 1
+felix_group_members{pod="demo-broker-0",stream="hooks",group="unused"} 0
 felix_team_budget_shards{pod="demo-broker-0",team="shop"} 16
 felix_team_budget_shards{pod="demo-broker-0",team="reports"} 16
 felix_cluster_streams{felix_cluster="demo",ready="false"} 3
@@ -136,6 +141,10 @@ def test_a_stuck_key_is_reported_only_if_other_keys_wait_for_it(prometheus: str)
         "Group grown waits in 3 of its shards. `kubectl felix groups hooks` says why.",
         "Group shop.full waits in 1 of its shards. `kubectl felix groups hooks` says why.",
     ]
+
+
+def test_a_stopped_group_is_reported_with_its_reason_unless_another_alert_has_it(prometheus: str) -> None:
+    assert labels(prometheus, "FelixGroupStopped", "group", "reason", "team") == [("shop.ledger", "first_job", "shop")]
 
 
 def test_an_alert_about_a_teams_resource_names_the_team_and_keeps_its_namespace(prometheus: str) -> None:

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::StopReason;
+
 /// The prefix before the id of a group of Kafka's clients. No other group can have such a name.
 pub const KAFKA_GROUP_PREFIX: &str = "kafka:";
 
@@ -159,9 +161,9 @@ pub struct GroupShard {
     /// Set while an ordered group gets nothing of this added shard, because it has to finish the earlier records of that one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_shard: Option<u32>,
-    /// The failed records of a shared group have reached their limit, so it gets no new records of this shard.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_held_up: bool,
+    /// Set while the group has lag in this shard, and gets nowhere.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<StopReason>,
 }
 
 /// The key behind which the most records of an ordered group wait in a shard. Members with `keys_at_once` report it.

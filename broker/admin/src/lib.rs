@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod error;
 mod group;
+mod job_list;
 mod jobs;
 mod limits;
 pub mod paths;
@@ -43,6 +44,10 @@ pub use self::{
     group::{
         Group, GroupKind, GroupList, GroupNames, GroupShard, GroupUsers, KAFKA_GROUP_PREFIX,
         MAX_REDRIVEN_OFFSETS, NameUsers, RedriveGroup, Redriven, ResetGroup, StuckKey,
+    },
+    job_list::{
+        CutShort, DEFAULT_LISTED_JOBS, Job, JobFilter, JobHolder, JobList, JobQuery, JobState,
+        MAX_LISTED_JOBS, StopReason, StoppedShard, UnavailableShard,
     },
     jobs::{JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs},
     limits::{Limits, LimitsResponse, PutLimits},

@@ -6,6 +6,8 @@ use std::fmt::Display;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::{JobFilter, JobQuery};
+
 /// The broker that responds.
 pub const BROKER: &str = "/api/v1/broker";
 /// Its cluster.
@@ -50,6 +52,29 @@ pub fn subscriptions(name: &str) -> String {
 /// The consumer groups of a stream.
 pub fn groups(name: &str) -> String {
     stream(name) + "/groups"
+}
+
+/// The unfinished jobs of a group, without a query.
+pub fn all_jobs(name: &str, group: &str) -> String {
+    format!("{}/{}/jobs", groups(name), encode(group))
+}
+
+/// Those of them that a query asks for.
+pub fn jobs(name: &str, group: &str, query: &JobQuery) -> String {
+    let only = query.only.map(|only| match only {
+        JobFilter::Failed => "failed",
+        JobFilter::Running => "running",
+    });
+    let parameters = [
+        query.key.as_ref().map(|key| format!("key={}", encode(key))),
+        query.exact.then(|| "exact=true".to_owned()),
+        only.map(|only| format!("only={only}")),
+        query.shard.map(|shard| format!("shard={shard}")),
+        query.from.map(|from| format!("from={from}")),
+        query.limit.map(|limit| format!("limit={limit}")),
+    ];
+    let parameters = Vec::from_iter(parameters.into_iter().flatten());
+    format!("{}?{}", all_jobs(name, group), parameters.join("&"))
 }
 
 /// The restore of a stream.

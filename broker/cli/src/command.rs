@@ -13,6 +13,7 @@ mod policies;
 mod redrive;
 mod requests;
 mod settings;
+mod show_group;
 mod table;
 mod update;
 pub(crate) mod values;
@@ -35,6 +36,7 @@ pub(crate) use line::{CommandLine, Line};
 pub(crate) use redrive::Redrive;
 pub(crate) use requests::{Reply, SendRequest};
 pub(crate) use settings::Settings;
+pub(crate) use show_group::ShowGroup;
 pub(crate) use table::ShowTable;
 pub(crate) use update::UpdateStream;
 
@@ -85,6 +87,7 @@ pub(crate) enum Command {
     AllGroups,
     /// What the plugin of 0.7.0 sends for `streams list` and `groups list`.
     List(Listed),
+    ShowGroup(ShowGroup),
     ResetGroup(ResetGroup),
     Redrive(Redrive),
     ReserveName(ReserveName),

@@ -103,6 +103,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::UpdateStream(_)
         | Command::Subscriptions(_)
         | Command::Groups(_)
+        | Command::ShowGroup(_)
         | Command::AllGroups
         | Command::List(_)
         | Command::Redrive(_)

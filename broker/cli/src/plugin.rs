@@ -204,6 +204,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::ResetSubscription(_)
         | Command::DeleteSubscription(_)
         | Command::Groups(_)
+        | Command::ShowGroup(_)
         | Command::AllGroups
         | Command::List(_)
         | Command::ResetGroup(_)

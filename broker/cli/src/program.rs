@@ -12,8 +12,8 @@ use felix_backup::Location;
 
 use crate::{
     admin::{
-        self, brokers, clients, delete_records, groups, limits, redrive, reset, stream_changes, streams,
-        subscriptions, update,
+        self, brokers, clients, delete_records, groups, jobs, limits, redrive, reset, stream_changes,
+        streams, subscriptions, update,
     },
     backup, bench,
     command::{
@@ -203,6 +203,7 @@ async fn execute(
                 .await?
         }
         Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
+        Command::ShowGroup(flags) => stop.guard(jobs::show(&flags, &connection, options)).await?,
         Command::AllGroups | Command::List(Listed::Groups) => {
             stop.guard(groups::list_all(&connection, options)).await?
         }

@@ -11,10 +11,11 @@
 //! |---|---|
 //! | `ledger` | which offsets are unacknowledged, and how much of that the log has |
 //! | `header`, `members`, `records`, `limits`, `timer` | settings and origin; sessions, credit and outboxes; the bytes; memory pressure; the time |
-//! | `last_errors` | why jobs have failed |
+//! | `last_errors`, `backlog`, `progress` | only for reports: why jobs have failed; which waiting jobs are due; when one was last finished |
 //! | `queue` | all of these together, and the steps that involve several |
 //! | `kind` | shared, ordered or responders: their state, and how each dispatches |
 //! | `group` | a queue and its kind, with the operations of members |
+//! | `view` | nothing; it tells the state of each job, and why the group has stopped |
 //! | `stored`, and this file | the entries in the log, and the table of groups |
 //!
 //! # What always holds
@@ -26,6 +27,7 @@
 //!   but not skip them.
 
 mod allowance;
+mod backlog;
 mod clocks;
 mod config;
 mod consumer;
@@ -40,6 +42,7 @@ mod limits;
 mod members;
 mod missed;
 mod output;
+mod progress;
 mod queue;
 mod records;
 mod refusal;
@@ -47,6 +50,7 @@ mod report;
 mod stored;
 mod timer;
 mod users;
+mod view;
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{ops::Range, time::Duration};
@@ -57,6 +61,7 @@ use felix_wire::{
 
 use crate::transactions::ReaderStart;
 pub use allowance::GroupLogLimits;
+pub use backlog::CountedJobs;
 use clocks::{Clocks, since_1970};
 pub use config::{GroupConfig, GroupLookup};
 pub use consumer::{Consumer, ConsumerId};
@@ -75,6 +80,7 @@ pub use report::{GroupReport, OrderReport, RetryReport};
 pub use stored::{GROUPS_SPLIT_BYTES, JobRun, ScheduledJobs, UnfinishedJobs};
 pub(crate) use stored::{has_share_group, restored};
 pub use users::Users;
+pub use view::{GroupView, JobOrder, JobSelection, JobState, JobStatus, ShardCondition, StopReason};
 
 /// Maximum number of groups of a stream.
 pub const MAX_GROUPS: usize = 100;
@@ -190,12 +196,6 @@ impl Groups {
     pub fn member_count(&self, name: &SubscriptionName) -> usize {
         let group = self.groups.get(name);
         group.map_or(0, |group| group.queue().members.len())
-    }
-
-    /// Why the unfinished job at `offset` has last failed, if this leader knows.
-    pub fn last_error(&self, name: &SubscriptionName, offset: Offset) -> Option<&str> {
-        let queue = self.groups.get(name)?.queue();
-        queue.last_errors.of(offset, queue.runs().at(offset)?)
     }
 
     /// The offsets for which a group needs a [`CutoffFilter`](crate::CutoffFilter). It gets lower ones only again, as by a redrive.

@@ -1,5 +1,6 @@
 //! One shard as its leader sees it: accepts batches, assigns offsets, releases acks, and serves cursors from the ring.
 
+mod backlog;
 mod client_access;
 mod conditions;
 mod control;

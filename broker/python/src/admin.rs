@@ -70,6 +70,10 @@ impl Admin {
         self.get(paths::groups(stream))
     }
 
+    fn jobs(&self, stream: &str, group: &str, query: &str) -> PyResult<Operation> {
+        self.get(format!("{}?{query}", paths::all_jobs(stream, group)))
+    }
+
     fn put_stream(
         &self,
         name: String,

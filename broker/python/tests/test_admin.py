@@ -272,3 +272,20 @@ def test_a_stream_with_a_default_exists_with_that_value(broker: Broker) -> None:
     assert admin.create_stream("board", stream_class="durable", compacted=True, retention_age=3600) == board
     with pytest.raises(felix.FinalError, match="exists with retention_age=3600"):
         admin.create_stream("board", stream_class="durable", compacted=True, retention_age=timedelta(days=7))
+
+
+def test_the_unfinished_jobs_of_a_group_are_searched(broker: Broker, client: felix.Client) -> None:
+    admin = broker.admin()
+    with client.member("orders", "billing", session_timeout=60) as member:
+        for key in ("order-1", "order 47&11"):
+            client.publisher("orders").publish("job", key=key)
+        with member.receive():
+            member.receive().nack(600)
+            until(lambda: admin.jobs("orders", "billing", only="failed").jobs)
+            [failed] = admin.jobs("orders", "billing", key=" 47&").jobs
+            assert (failed.key, failed.state, failed.attempts) == (b"order 47&11", "retrying", 1)
+            assert failed.next_attempt and failed.next_attempt > failed.published
+            first = admin.jobs("orders", "billing", limit=1)
+            assert first.has_more and first.jobs[0].holder and first.jobs[0].holder.address
+    with pytest.raises(ValueError, match="limit: must be between 1 and 1000"):
+        admin.jobs("orders", "billing", limit=0)

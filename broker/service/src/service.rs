@@ -8,6 +8,7 @@ pub(crate) mod group_names;
 pub(crate) mod group_settings;
 pub(crate) mod growth;
 pub(crate) mod hosted_member;
+pub(crate) mod job_list;
 mod kafka_errors;
 pub(crate) mod leaders;
 pub(crate) mod local_shard;

@@ -8,6 +8,7 @@ mod divergence;
 pub(crate) mod filter;
 pub(crate) mod group_admin;
 pub(crate) mod groups;
+pub(crate) mod job_list;
 pub(crate) mod last_records;
 pub(crate) mod latest_record;
 pub(crate) mod log_cursor;

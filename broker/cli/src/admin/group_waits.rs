@@ -1,10 +1,12 @@
-//! The notes of `felix groups` about stuck keys, about shards that failed jobs hold up, and about added shards that wait for their parents.
+//! The notes of `felix groups` about stuck keys, about shards in which a group has stopped, and about added shards that wait for their parents.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use felix_admin::{StopReason, StoppedShard};
 use serde_json::Value;
 
+use super::{group_stops, typed};
 use crate::{
     escape,
     json::{items, text},
@@ -19,7 +21,7 @@ pub(super) fn notes(stream: &str, groups: &[Value]) -> Vec<String> {
     let mut notes = Vec::new();
     for group in groups {
         notes.extend(stuck_keys(stream, group));
-        notes.extend(held_up_shards(stream, group));
+        notes.extend(stops(stream, group));
         let mut by_parent = BTreeMap::<_, Vec<_>>::new();
         for part in items(&group["shards"]) {
             if let Some(parent) = part["waitsForShard"].as_u64() {
@@ -38,20 +40,17 @@ pub(super) fn notes(stream: &str, groups: &[Value]) -> Vec<String> {
     notes
 }
 
-fn held_up_shards(stream: &str, group: &Value) -> Option<String> {
-    let held_up = items(&group["shards"])
-        .iter()
-        .filter(|part| part["isHeldUp"] == true);
-    let numbers = Vec::from_iter(held_up.map(|part| cell(&part["shard"])));
-    let shards = match numbers.as_slice() {
-        [] => return None,
-        [only] => format!("shard {only}"),
-        several => format!("{} shards", several.len()),
-    };
-    Some(format!(
-        "group {} of {stream} gets no new jobs of {shards}, because its failed jobs have reached their limit; fix the cause, or limit the attempts",
-        cell(&group["name"])
-    ))
+/// The notes about stuck keys and parents say more than their reasons would.
+fn stops(stream: &str, group: &Value) -> Vec<String> {
+    let stopped = items(&group["shards"]).iter().filter_map(|part| {
+        Some(StoppedShard {
+            shard: typed(&part["shard"]).ok()?,
+            reason: typed(&part["stopped"]).ok()?,
+        })
+    });
+    let others =
+        stopped.filter(|part| !matches!(part.reason, StopReason::StuckKey | StopReason::ParentShard));
+    group_stops::notes(stream, text(&group["name"]), others)
 }
 
 fn stuck_keys(stream: &str, group: &Value) -> Vec<String> {
@@ -120,11 +119,12 @@ mod tests {
 
     #[test]
     fn a_group_that_is_full_of_failed_jobs_says_so() {
-        let group = json!({"name": "workers", "shards": [{"shard": 0}, {"shard": 1, "isHeldUp": true}]});
+        let group =
+            json!({"name": "workers", "shards": [{"shard": 0}, {"shard": 1, "stopped": "failed_jobs"}]});
         assert_eq!(
             notes("jobs", &[group]),
             [
-                "group workers of jobs gets no new jobs of shard 1, because its failed jobs have reached their limit; fix the cause, or limit the attempts"
+                "group workers of jobs has stopped in shard 1: its failed jobs have reached their limit; see `groups show jobs workers --failed`, and fix the cause or limit the attempts"
             ]
         );
     }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use super::{
     AbortTransaction, Access, Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream,
     DeleteSubscription, GetKey, LimitStream, Publish, Redrive, Reply, ReserveName, ResetGroup,
-    ResetSubscription, SendRequest, ShowTable, Tail, UpdateStream, values,
+    ResetSubscription, SendRequest, ShowGroup, ShowTable, Tail, UpdateStream, values,
 };
 use crate::{admin::clients::Filter, completions::Shell, exit::Failure};
 
@@ -52,7 +52,7 @@ pub(crate) enum CommandLine {
     /// List, reset or delete the named subscriptions of a stream
     #[command(alias = "subscription")]
     Subscriptions(Subscriptions),
-    /// List, reset, redrive or delete consumer groups
+    /// List consumer groups and their jobs, or change a group
     #[command(aliases = ["group", "consumer-groups"])]
     Groups(Groups),
     /// List or abort the open transactions of Kafka's producers
@@ -153,6 +153,8 @@ enum GroupChange {
         #[arg(value_parser = values::stream)]
         stream: Option<String>,
     },
+    /// List the unfinished jobs of a group, oldest first, or search them by key
+    Show(ShowGroup),
     /// Move a group to another position in its stream. Stop its members first
     Reset(ResetGroup),
     /// Deliver a group's dead letters to it again. Other groups do not get them
@@ -245,6 +247,7 @@ impl CommandLine {
                 (Some(stream), None) | (None, Some(GroupChange::List { stream: Some(stream) })) => {
                     Command::Groups(stream)
                 }
+                (None, Some(GroupChange::Show(flags))) => Command::ShowGroup(flags),
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
                 (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),
                 (None, Some(GroupChange::Reserve(flags))) => Command::ReserveName(flags),

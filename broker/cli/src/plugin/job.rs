@@ -89,6 +89,7 @@ impl Identity {
             | Command::Subscriptions(_)
             | Command::DeleteSubscription(_)
             | Command::Groups(_)
+            | Command::ShowGroup(_)
             | Command::AllGroups
             | Command::List(_)
             | Command::ResetGroup(_)

@@ -12,6 +12,7 @@ use felix_wire::{Offset, SlowPolicy, SubscriptionName};
 
 use super::{
     GroupConfig, GroupRefusal, GroupReport, OrderReport, RetryReport,
+    backlog::{Backlog, CountedJobs},
     clocks::Clocks,
     consumer::Consumer,
     context::Context,
@@ -97,6 +98,10 @@ impl Group {
         self.first_shards
     }
 
+    pub(super) const fn kind(&self) -> &Kind {
+        &self.kind
+    }
+
     /// `None` unless the group is ordered.
     pub(super) const fn order(&self) -> Option<&Order> {
         self.kind.order()
@@ -164,6 +169,8 @@ impl Group {
             self.close_connection(holder, context);
         }
         self.dispatch(context);
+        let has_work = !self.queue.members.is_empty() && self.queue.unfinished(context.tail()).due > 0;
+        self.queue.progress.tick(self.queue.timer.now(), has_work);
         self.queue.tidy();
         self.queue
             .records
@@ -191,6 +198,7 @@ impl Group {
         self.queue.header.reset(origin);
         self.queue.ledger.reset(offset);
         self.queue.last_errors.forget(ALL_OFFSETS);
+        self.queue.backlog = Backlog::default();
         self.queue.members.clear();
         self.kind.reset();
         Ok(())
@@ -206,6 +214,7 @@ impl Group {
     pub(super) fn truncate(&mut self, end: Offset) {
         self.queue.ledger.truncate(end);
         self.queue.last_errors.forget(end..ALL_OFFSETS.end);
+        self.queue.backlog = Backlog::default();
         self.queue.members.truncate(end);
         self.kind.forget_checked_times();
     }
@@ -217,6 +226,11 @@ impl Group {
             let is_throttled = queue.limits.is_throttled();
             queue.last_errors.note(offset, run.losses, reason, is_throttled);
         }
+    }
+
+    /// See [`GroupAccess::add_counted_jobs`](crate::GroupAccess::add_counted_jobs).
+    pub(crate) fn add_counted_jobs(&mut self, jobs: CountedJobs) {
+        self.queue.backlog.add(jobs, self.queue.timer.wall_millis());
     }
 
     /// Bytes of memory, without those of kept batches.
@@ -262,13 +276,12 @@ impl Group {
 
     pub(super) fn report(&self, name: &SubscriptionName, tail: Offset) -> GroupReport {
         let queue = &self.queue;
-        let (runs, schedule) = (queue.runs(), queue.ledger.schedule());
+        let runs = queue.runs();
         let present = queue.members.iter().filter(|(_, member)| member.is_present());
         let all = runs.within(ALL_OFFSETS).map(|(_, run)| run);
         let open = all.filter(|run| !matches!(run.state, State::Postponed(_)));
         let unacknowledged = runs.records() - runs.later_records();
-        let due = schedule.due_records(queue.timer.wall_millis());
-        let scheduled = schedule.records().saturating_sub(due);
+        let unfinished = queue.unfinished(tail);
         GroupReport {
             name: name.clone(),
             kind: self.config().kind,
@@ -277,13 +290,12 @@ impl Group {
             members: present.map(|(id, _)| id).collect(),
             position: self.position().min(tail),
             next: queue.ledger.next().min(tail),
-            lag: unacknowledged + due + queue.ledger.next().distance_to(tail),
-            postponed: runs.later_records() + scheduled,
+            lag: unfinished.due,
+            postponed: unfinished.later,
             unacknowledged,
             retries: RetryReport {
                 highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
                 redeliveries: queue.redeliveries(),
-                hold_up_shard: queue.ledger.next() < tail && self.kind.is_full_of_failures(queue),
             },
             order: OrderReport {
                 stuck_key: self.order().and_then(|order| order.stuck_key(queue, tail)),

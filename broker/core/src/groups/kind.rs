@@ -111,10 +111,9 @@ impl Kind {
     /// The number of records that wait only for credit, or for the acks of held records.
     fn backlog(&self, queue: &Queue, stable: Offset) -> u64 {
         let has_too_many_failed = queue.failed_records() >= MAX_UNACKNOWLEDGED;
-        let (is_held_up, takes_new_records) = match self {
-            Self::Shared(shared) => (has_too_many_failed, shared.takes_new_records(queue)),
-            Self::Ordered(order) => (order.is_held_up(queue, stable), queue.takes_new_records()),
-            Self::Responders(_) => (has_too_many_failed, queue.takes_new_records()),
+        let is_held_up = match self {
+            Self::Shared(_) | Self::Responders(_) => has_too_many_failed,
+            Self::Ordered(order) => order.is_held_up(queue, stable),
         };
         let mut waiting = queue.runs().ready_records();
         if queue.takes_due_records() {
@@ -122,13 +121,21 @@ impl Kind {
             let is_schedule_due = first_time.is_some_and(|time| time <= queue.timer.wall_millis());
             waiting += queue.runs().due_records() + u64::from(is_schedule_due);
         }
-        if takes_new_records {
+        if self.takes_new_records(queue) {
             waiting += queue.ledger.next().distance_to(stable);
         }
         if waiting == 0 || is_held_up || queue.members.await_claims() {
             return 0;
         }
         waiting
+    }
+
+    /// Whether neither memory nor the limit of postponed records keeps new records back.
+    pub(crate) fn takes_new_records(&self, queue: &Queue) -> bool {
+        match self {
+            Self::Shared(shared) => shared.takes_new_records(queue),
+            Self::Ordered(_) | Self::Responders(_) => queue.takes_new_records(),
+        }
     }
 
     /// Whether only retries can go out, also while some of them are held. An ordered group reports its stuck key instead.

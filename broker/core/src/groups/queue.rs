@@ -10,6 +10,7 @@ use felix_wire::{Batch, MemberId, Offset, SubscriptionName};
 
 use super::{
     GroupRefusal, MAX_UNACKNOWLEDGED,
+    backlog::{Backlog, JobCounts},
     consumer::Consumer,
     context::Context,
     header::Header,
@@ -18,6 +19,7 @@ use super::{
     limits::{Limits, MIN_SHARE},
     members::{Connection, Member, Members},
     output::Dispatched,
+    progress::Progress,
     records::{Missed, Records},
     timer::Timer,
 };
@@ -32,6 +34,8 @@ pub(crate) struct Queue {
     pub(crate) limits: Limits,
     pub(crate) timer: Timer,
     pub(crate) last_errors: LastErrors,
+    pub(crate) backlog: Backlog,
+    pub(crate) progress: Progress,
     /// How many records this leader has dispatched again.
     redeliveries: u64,
 }
@@ -46,6 +50,8 @@ impl Queue {
             limits: Limits::default(),
             timer,
             last_errors: LastErrors::default(),
+            backlog: Backlog::default(),
+            progress: Progress::default(),
             redeliveries: 0,
         }
     }
@@ -87,6 +93,17 @@ impl Queue {
     /// The records that are delayed or isolated.
     pub(crate) const fn failed_records(&self) -> u64 {
         self.runs().records_in_progress() - self.runs().held_records()
+    }
+
+    /// The unfinished jobs below the shard's `tail`.
+    pub(crate) fn unfinished(&self, tail: Offset) -> JobCounts {
+        let (runs, schedule, now) = (self.runs(), self.ledger.schedule(), self.timer.wall_millis());
+        let undispatched = self.backlog.count(self.ledger.next()..tail, now);
+        let due = schedule.due_records(now);
+        JobCounts {
+            due: runs.records() - runs.later_records() + due + undispatched.due,
+            later: runs.later_records() + schedule.records().saturating_sub(due) + undispatched.later,
+        }
     }
 
     pub(crate) fn takes_new_records(&self) -> bool {
@@ -189,7 +206,10 @@ impl Queue {
 
     /// Acknowledges the offsets of `range`, and frees what was kept for them.
     pub(crate) fn acknowledge(&mut self, range: Range<Offset>) {
+        let unacknowledged = self.runs().records();
         self.ledger.acknowledge(range.clone());
+        self.progress
+            .count_finished(unacknowledged - self.runs().records());
         self.last_errors.forget(range.clone());
         self.drop_acknowledged_batches(range);
     }

@@ -355,6 +355,11 @@ impl Records {
         (*to > offset).then_some(delivery)
     }
 
+    /// What is kept for `offset`, or else for the next later one.
+    pub(crate) fn first_from(&self, offset: Offset) -> Option<&Delivery> {
+        self.find(offset).or_else(|| self.find(self.next_kept(offset)))
+    }
+
     fn next_kept(&self, offset: Offset) -> Offset {
         let next = self.kept.range(offset..).next();
         next.map_or(Offset(u64::MAX), |(from, _)| *from)

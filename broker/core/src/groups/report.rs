@@ -43,8 +43,6 @@ pub struct RetryReport {
     pub highest_attempt: u32,
     /// How many records this leader has dispatched again after a nack or the loss of a member.
     pub redeliveries: u64,
-    /// The failed records of a shared group have reached the limit of unacknowledged ones, so new records wait for them.
-    pub hold_up_shard: bool,
 }
 
 /// What an ordered group waits for in one shard.

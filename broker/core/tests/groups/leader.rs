@@ -7,8 +7,9 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use felix_core::{
     Admission, Answer, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig,
-    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, MemoryPressure, NotRedriven, Publish,
-    PublisherId, Redrive, RequestTime, Requester, Shard, ShardConfig, sync_at_once,
+    GroupLogLimits, GroupRefusal, GroupReport, GroupView, MemberProgress, MemoryPressure, NotRedriven,
+    Publish, PublisherId, Redrive, RequestTime, Requester, Shard, ShardCondition, ShardConfig, StopReason,
+    sync_at_once,
 };
 use felix_wire::{
     Batch, BatchBuilder, Codec, DELIVER_AT_HEADER, ErrorCode, FetchIsolated, Frame, Gap, GapReason,
@@ -402,6 +403,20 @@ impl Leader {
         reports.find(|report| report.name == name(number))
     }
 
+    /// A look into group 0.
+    pub(super) fn view(&self) -> GroupView<'_> {
+        self.shard.groups().view(&name(0)).unwrap()
+    }
+
+    pub(super) fn stop_reason(&self) -> Option<StopReason> {
+        self.view().stop_reason(ShardCondition {
+            lag: self.view().report(self.shard.tail()).lag,
+            stable: self.shard.stable_offset(),
+            tail: self.shard.tail(),
+            has_log_failed: false,
+        })
+    }
+
     /// The bytes of the batches that groups keep or pin.
     pub(super) fn kept_bytes(&self) -> u64 {
         self.shard.held_bytes() - self.shard.ring_bytes() - self.shard.control_bytes()
@@ -528,7 +543,7 @@ impl Leader {
         panic!("a task polls without end");
     }
 
-    fn read(&self, from: Offset) -> Vec<Delivery> {
+    pub(super) fn read(&self, from: Offset) -> Vec<Delivery> {
         assert!(
             self.has_log() && from < self.shard.tail(),
             "the log does not have offset {from}"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use felix_core::{
     GroupRefusal, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, MemoryPressure,
-    PublisherId, Requester,
+    PublisherId, Requester, StopReason,
 };
 use felix_wire::{ErrorCode, GroupKind, Offset, Outcome, SlowPolicy};
 
@@ -42,7 +42,7 @@ fn at_the_limit_of_unacknowledged_records_only_retries_go_out() {
 #[test]
 fn failed_records_at_the_limit_are_reported_until_one_is_done() {
     let (mut leader, mut task) = one_member(GroupKind::Shared);
-    let is_held_up = |leader: &Leader| leader.report(0).unwrap().retries.hold_up_shard;
+    let is_held_up = |leader: &Leader| leader.stop_reason() == Some(StopReason::FailedJobs);
     leader.store_records(MAX_UNACKNOWLEDGED as u32 + 100);
     leader.run(&mut task);
     assert!(!is_held_up(&leader), "the member may only be busy");
@@ -63,11 +63,11 @@ fn fewer_failed_records_are_reported_while_memory_is_short() {
     leader.run(&mut task);
     leader.store_records(1000);
     let held = jobs_in(&leader.run(&mut task)).len() as u32;
-    assert!(held < 1000 && !leader.report(0).unwrap().retries.hold_up_shard);
+    assert!(held < 1000 && leader.stop_reason().is_none());
     leader
         .settle(&task, &[settlement(Outcome::Nack, 0, held)])
         .unwrap();
-    assert!(leader.report(0).unwrap().retries.hold_up_shard);
+    assert_eq!(leader.stop_reason(), Some(StopReason::FailedJobs));
 }
 
 #[test]

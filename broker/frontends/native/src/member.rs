@@ -67,7 +67,7 @@ async fn join_and_serve(
         resumes: request.resumes,
     };
     Box::pin(authorize_consumer(context, &grant, &stream, &shard, consumer)).await?;
-    grant.show(Detail::Member(request.group.clone()));
+    grant.show(Detail::Member(request.group.clone(), request.member));
     let lane = caller.connection.lane.index;
     let member = tokio::select! {
         biased;

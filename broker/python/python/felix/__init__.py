@@ -20,6 +20,7 @@ from ._errors import (
     WaitTimeoutError,
 )
 from ._job import Job
+from ._job_list import JobHolder, JobList, UnfinishedJob
 from ._member import Member
 from ._publisher import Ack, Publisher
 from ._records import Change, Entry, Gap, Receipt, Record
@@ -49,6 +50,8 @@ __all__ = [
     "GapError",
     "Group",
     "Job",
+    "JobHolder",
+    "JobList",
     "Member",
     "NoRespondersError",
     "Publisher",
@@ -62,6 +65,7 @@ __all__ = [
     "StuckKey",
     "Subscription",
     "Table",
+    "UnfinishedJob",
     "UnknownOutcomeError",
     "VersionExpiredError",
     "WaitTimeoutError",

@@ -2,9 +2,10 @@
 
 from typing import TYPE_CHECKING
 
-from . import _redrive
+from . import _job_list, _redrive
 from ._base_admin import Attempt, BaseAdmin
 from ._client import Client
+from ._job_list import JobList, JobSearch
 from ._redrive import Redriven, RedriveOptions
 from ._streams import Group, Stream, StreamChanges, StreamSettings
 from ._waiting import blocking, run
@@ -44,6 +45,20 @@ class Admin(BaseAdmin):
     def groups(self, stream: str) -> list[Group]:
         """The consumer groups of a stream with their lag, ordered by name."""
         return run(self._call_on(blocking, stream, lambda attempt: attempt.groups(stream)))
+
+    def jobs(self, stream: str, group: str, **search: "Unpack[JobSearch]") -> JobList:
+        """The unfinished jobs of a group, oldest first. The result names the shards that could not be searched.
+
+        Args:
+            key: Lists only the jobs whose key contains this text.
+            exact: Takes `key` as the whole key, and searches only its shard.
+            only: Lists only the jobs that have `"failed"`, or are `"running"`.
+            shard: Lists only the jobs of this shard.
+            from_offset: Begins at this offset of that shard.
+            limit: The most jobs to list: 20 by default, and at most 1,000.
+        """
+        query = _job_list.encode(group, search)
+        return run(self._call_on(blocking, stream, lambda attempt: attempt.jobs(stream, group, query)))
 
     def redrive(
         self, stream: str, group: str, *, dead_letters: str, client: Client, **options: "Unpack[RedriveOptions]"

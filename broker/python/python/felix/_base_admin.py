@@ -9,10 +9,11 @@ from time import monotonic
 from typing import TypeVar
 
 from . import _arguments as check
-from . import _native, _streams, _turns
+from . import _job_list, _native, _streams, _turns
 from ._arguments import Seconds
 from ._connection import Connection, log
 from ._errors import FelixError, FinalError, RetryError, UnknownOutcomeError
+from ._job_list import JobList
 from ._redrive import Redriven
 from ._streams import Group, Json, Stream
 from ._turns import Turns
@@ -52,6 +53,9 @@ class Attempt:
 
     async def groups(self, stream: str) -> list[Group]:
         return [_streams.group(found) for found in (await self._json(self._native.groups(stream)))["groups"]]
+
+    async def jobs(self, stream: str, group: str, query: str) -> JobList:
+        return _job_list.decode(await self._json(self._native.jobs(stream, group, query)))
 
     async def create(self, name: str, settings: Json) -> Stream:
         # The version is read first, so that a stream which is created after the look at it causes a conflict, and is not changed.

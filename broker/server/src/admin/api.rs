@@ -8,6 +8,7 @@ mod broker;
 mod cluster;
 mod error;
 mod groups;
+mod jobs;
 mod limits;
 mod records;
 mod restores;
@@ -103,6 +104,7 @@ pub(crate) fn router(
         )
         .route("/api/v1/streams/{name}/groups", get(groups::list))
         .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
+        .route("/api/v1/streams/{name}/groups/{group}/jobs", get(jobs::list))
         .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
         .route(
             "/api/v1/streams/{name}/groups/{group}/reserve",

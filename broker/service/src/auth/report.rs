@@ -12,7 +12,7 @@ use std::{
 
 use felix_admin::{ClientInfo, ClientList};
 use felix_catalogue::ReaderCost;
-use felix_wire::{Offset, StreamName, SubscriptionName};
+use felix_wire::{MemberId, Offset, StreamName, SubscriptionName};
 
 use super::{
     losses::{self, Identified, Members},
@@ -32,8 +32,8 @@ const MAX_STREAMS: usize = 16;
 pub enum Detail {
     /// A subscription, with its position.
     Subscription(Arc<Progress>),
-    /// It is a member of this group.
-    Member(SubscriptionName),
+    /// It is a member of this group, with this id.
+    Member(SubscriptionName, MemberId),
     /// A publisher whose records are requests.
     Requester,
 }
@@ -169,7 +169,7 @@ pub(super) fn add_stream(
     insert_bounded(streams, stream.to_string());
     match detail {
         Some(Detail::Subscription(progress)) => client.lag_records += progress.lag(),
-        Some(Detail::Member(group)) => insert_bounded(&mut client.groups, format!("{stream}/{group}")),
+        Some(Detail::Member(group, _)) => insert_bounded(&mut client.groups, format!("{stream}/{group}")),
         Some(Detail::Requester) => insert_bounded(&mut client.requests, stream.to_string()),
         None => {}
     }

@@ -4,6 +4,7 @@
 //! read under the session's lock, so the next review sees everything that was opened under an older policy.
 
 mod growth;
+mod holders;
 mod losses;
 mod teams;
 mod topics;

@@ -1,6 +1,8 @@
 //! Lists, resets and deletes the groups, named subscriptions and records of one stream, for the admin API. The leaders of its shards do the work.
 
-use felix_admin::{FirstOffset, Group, RedriveGroup, Redriven, Subscription, UnfinishedJobs};
+use felix_admin::{
+    FirstOffset, Group, JobList, JobQuery, RedriveGroup, Redriven, Subscription, UnfinishedJobs,
+};
 use felix_wire::{ErrorCode, ShardId, SubscriptionName};
 
 use super::Node;
@@ -12,7 +14,7 @@ use crate::{
         ResetGroup, ResetTo,
     },
     service::{
-        group_names,
+        group_names, job_list,
         leaders::{request_leaders, request_shards},
         peers::request_leader,
     },
@@ -64,6 +66,11 @@ impl StreamAdmin<'_> {
             groups.extend(part.unwrap_or_default());
         }
         (subscriptions, groups)
+    }
+
+    /// The unfinished jobs of a group that match, from all leaders that respond. `None` if there is no such group.
+    pub async fn jobs(self, name: &SubscriptionName, query: &JobQuery) -> Option<JobList> {
+        job_list::search(self.context, self.stream, name, query).await
     }
 
     /// One page of a group's unfinished jobs in a shard that has this `leader`.

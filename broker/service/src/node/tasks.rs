@@ -50,6 +50,7 @@ pub const NODE_TASKS: &[(&str, Task)] = &[
     ("groups",             |node| tick_groups(node).boxed()),
     ("group names",        |node| group_names::record_running_consumers(&node.context).boxed()),
     ("control state",      |node| write_control_state(node).boxed()),
+    ("backlogs",           |node| groups::backlog::run(&node.context).boxed()),
     ("failed batches",     |node| trim_failed_batches(node).boxed()),
     // Upgrades
     ("upgrade",            |node| finalize_upgrade(node).boxed()),

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{
-    ClientList, FirstOffset, Group, RedriveGroup, Redriven, Room, ShardList, Storage, Subscription,
-    UnfinishedJobs,
+    ClientList, FirstOffset, Group, JobList, JobQuery, RedriveGroup, Redriven, Room, ShardList, Storage,
+    Subscription, UnfinishedJobs,
 };
 use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
 use felix_wire::{Nanos, Start};
@@ -150,6 +150,8 @@ pub(crate) enum AdminRequest {
     DeleteRecords(DeleteRecords),
     /// One page of the unfinished jobs of a group in one shard.
     UnfinishedJobs(ListJobs),
+    /// The unfinished jobs of a group in these shards, as people search them. The response is `null` if none has the group.
+    SearchJobs(SearchJobs),
     /// Names some clients that use a stream, and could not follow its growth.
     OlderClients(ListOlderClients),
     /// Counts the readers of a stream that is to grow, at this version of the catalogue or later.
@@ -169,6 +171,7 @@ request!(pub(crate) Redrive { stream: String, name: String, request: RedriveGrou
 request!(pub(crate) DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
 request!(pub(crate) DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
 request!(pub(crate) ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);
+request!(pub(crate) SearchJobs { stream: String, name: String, shards: Vec<u32>, query: JobQuery } -> Option<JobList>, AdminRequest::SearchJobs);
 
 impl From<AdminRequest> for Request {
     fn from(request: AdminRequest) -> Self {

@@ -15,7 +15,7 @@ use crate::{
         ListNames, PeerRequest, Redrive, ResetGroup,
     },
     shards::streams::Stream,
-    subscriptions::{committed_offsets, group_admin, redrive::redrive},
+    subscriptions::{committed_offsets, group_admin, groups::backlog, redrive::redrive},
 };
 
 /// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
@@ -80,6 +80,7 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
         AdminRequest::DeleteName(request) => request.encode(request.serve(context).await?),
         AdminRequest::Groups(request) => request.encode(request.serve(context).await?),
         AdminRequest::UnfinishedJobs(request) => request.encode(request.serve(context).await?),
+        AdminRequest::SearchJobs(request) => request.encode(request.serve(context).await?),
         AdminRequest::ResetGroup(request) => request.encode(request.serve(context).await?),
         AdminRequest::RedriveGroup(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteGroup(request) => request.encode(request.serve(context).await?),
@@ -110,7 +111,9 @@ impl Serve<BrokerContext> for DeleteName {
 impl Serve<BrokerContext> for ListGroups {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
         near_jumps::search(context, Some(&self.0)).await;
-        group_admin::list_when_open(&*find(context, &self.0)?)
+        let stream = find(context, &self.0)?;
+        backlog::catch_up(context, &stream).await;
+        group_admin::list_when_open(&stream)
     }
 }
 
@@ -160,6 +163,6 @@ pub(crate) fn find(context: &BrokerContext, stream: &str) -> Result<Arc<Stream>,
     stream.ok_or_else(|| RequestError::new(ErrorCode::NotLeader, message))
 }
 
-fn parse(name: &str) -> Result<SubscriptionName, RequestError> {
+pub(super) fn parse(name: &str) -> Result<SubscriptionName, RequestError> {
     SubscriptionName::new(name).map_err(|error| RequestError::new(ErrorCode::UnknownName, error.to_string()))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use felix_admin::{
-    Group, GroupKind, GroupShard, GroupUsers, JobRun, MAX_RUNS_PER_PAGE, ScheduledJobs, StuckKey,
+    Group, GroupKind, GroupShard, GroupUsers, JobRun, MAX_RUNS_PER_PAGE, ScheduledJobs, StopReason, StuckKey,
     UnfinishedJobs,
 };
-use felix_core::{GroupRefusal, GroupReport};
+use felix_core::{GroupRefusal, GroupReport, GroupView, ShardCondition};
 use felix_log::MIN_OFFSET_JUMP;
 use felix_wire::{Generation, Offset, ShardId, Start, Subscribe, SubscriptionName};
 
@@ -16,7 +16,12 @@ use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::{group_response::listed_users, requests::ResetTo},
-    shards::{jumps::Jumps, lookup::find_shard, shard::GroupError, streams::Stream},
+    shards::{
+        jumps::Jumps,
+        lookup::find_shard,
+        shard::{ControlStateError, Ended, GroupError, ShardHandle},
+        streams::Stream,
+    },
 };
 
 /// The groups that share consumers have used, if this broker leads shard 0 of the stream. It takes far less time than [`list`].
@@ -30,19 +35,9 @@ pub fn list_share_groups(stream: &Stream) -> Vec<SubscriptionName> {
 pub fn list(stream: &Stream) -> Vec<Group> {
     let mut parts = Vec::new();
     for (number, shard) in stream.shards() {
-        let reports = shard.group_reports();
-        if reports.is_empty() {
-            continue;
-        }
-        let Ok(tail) = shard.tail() else { continue };
-        let jumps = shard.jumps();
-        let widened = shard.jumps_for_lags();
-        for mut report in reports {
-            // The two may count the same offsets.
-            let skipped = widened.skipped_in(report.next..tail);
-            let empty = skipped.max(shard.read_core(|core| core.share_group_offsets(report.next..tail)));
-            report.lag = report.lag.saturating_sub(empty);
-            parts.push(describe(number, &without_dispatched_jumps(report, &jumps)));
+        // A shard whose term is over has no groups.
+        for (report, stopped) in assess(&shard, None).unwrap_or_default() {
+            parts.push(describe(number, &report, stopped));
         }
     }
     merge(parts)
@@ -52,6 +47,57 @@ pub fn list(stream: &Stream) -> Vec<Group> {
 pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Group>, RequestError> {
     check_logs_are_open(stream)?;
     Ok(list(stream))
+}
+
+/// The reports of a shard's groups, or of `only` one, each with the reason if it has stopped.
+pub(crate) fn assess(
+    shard: &ShardHandle,
+    only: Option<&SubscriptionName>,
+) -> Result<Vec<(GroupReport, Option<StopReason>)>, Ended> {
+    if shard.try_read_core(|core| core.groups().is_empty())? {
+        return Ok(Vec::new());
+    }
+    let (jumps, widened) = (shard.jumps(), shard.jumps_for_lags());
+    let has_log_failed = matches!(shard.check_log(), Err(ControlStateError::Failed));
+    shard.try_read_core(|core| {
+        let (stable, tail) = (core.stable_offset(), core.tail());
+        let views = GroupView::all(core.groups()).filter(|view| only.is_none_or(|name| name == view.name()));
+        let assessed = views.map(|view| {
+            let mut report = without_dispatched_jumps(view.report(tail), &jumps);
+            let uncounted = view.counted_to().min(tail)..tail;
+            // The two may count the same offsets.
+            let empty = widened
+                .skipped_in(uncounted.clone())
+                .max(core.share_group_offsets(uncounted));
+            report.lag = report.lag.saturating_sub(empty);
+            let reason = view.stop_reason(ShardCondition {
+                lag: report.lag,
+                stable,
+                tail,
+                has_log_failed,
+            });
+            (report, reason.map(listed_reason))
+        });
+        assessed.collect()
+    })
+}
+
+const fn listed_reason(reason: felix_core::StopReason) -> StopReason {
+    match reason {
+        felix_core::StopReason::LogFailed => StopReason::LogFailed,
+        felix_core::StopReason::FormerMembers => StopReason::FormerMembers,
+        felix_core::StopReason::NoMembers => StopReason::NoMembers,
+        felix_core::StopReason::ParentShard => StopReason::ParentShard,
+        felix_core::StopReason::FailedJobs => StopReason::FailedJobs,
+        felix_core::StopReason::StuckKey => StopReason::StuckKey,
+        felix_core::StopReason::OpenTransaction => StopReason::OpenTransaction,
+        felix_core::StopReason::FirstJob => StopReason::FirstJob,
+        felix_core::StopReason::Memory => StopReason::Memory,
+        felix_core::StopReason::DelayedJobs => StopReason::DelayedJobs,
+        felix_core::StopReason::UnacknowledgedJobs => StopReason::UnacknowledgedJobs,
+        felix_core::StopReason::Retries => StopReason::Retries,
+        felix_core::StopReason::BusyMembers => StopReason::BusyMembers,
+    }
 }
 
 /// A group counts offsets, but those that a jump has skipped are no records.
@@ -66,7 +112,7 @@ fn without_dispatched_jumps(mut report: GroupReport, jumps: &Jumps) -> GroupRepo
     report
 }
 
-fn describe(shard: usize, report: &GroupReport) -> Group {
+fn describe(shard: usize, report: &GroupReport, stopped: Option<StopReason>) -> Group {
     Group {
         name: report.name.to_string(),
         kind: match report.kind {
@@ -101,7 +147,7 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
             postponed: report.postponed,
             redeliveries: report.retries.redeliveries,
             waits_for_shard: report.order.awaited_ancestor.map(|shard| shard.0),
-            is_held_up: report.retries.hold_up_shard,
+            stopped,
         }],
     }
 }
@@ -166,7 +212,21 @@ pub(crate) fn merge(mut parts: Vec<Group>) -> Vec<Group> {
         }
         is_same
     });
+    parts.iter_mut().for_each(excuse_busy_members);
     parts
+}
+
+/// A few workers with long jobs leave most shards waiting. That is no stop, as long as they get on in another shard with lag.
+fn excuse_busy_members(group: &mut Group) {
+    if group
+        .shards
+        .iter()
+        .any(|part| part.lag > 0 && part.stopped.is_none())
+    {
+        for part in &mut group.shards {
+            part.stopped.take_if(|reason| *reason == StopReason::BusyMembers);
+        }
+    }
 }
 
 /// Moves a group without members to where a new subscription would begin. Returns the number of shards that this broker leads.

@@ -3,8 +3,10 @@
 //! Shard 0 decides that a group exists, and what its settings are. A shard that does not know a member's generation asks it.
 
 pub(crate) mod ancestors;
+pub(crate) mod backlog;
 pub(crate) mod hosted;
 pub(crate) mod lookup;
+pub(crate) mod peek;
 pub(crate) mod storage;
 
 use std::{sync::Arc, time::Duration};

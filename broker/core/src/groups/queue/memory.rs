@@ -21,7 +21,11 @@ impl Queue {
         let records = self.runs().active_records().min(MAX_UNACKNOWLEDGED);
         let runs = records.max(self.runs().active_runs() as u64);
         let entries = (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES;
-        entries + runs * RANGE_BYTES + self.postponed_bytes() + self.last_errors.bytes()
+        entries
+            + runs * RANGE_BYTES
+            + self.postponed_bytes()
+            + self.last_errors.bytes()
+            + self.backlog.bytes()
     }
 
     /// The part of [`Self::bytes`] for the postponed and scheduled records.
@@ -44,6 +48,7 @@ impl Queue {
     /// their headers or have only records for much later.
     pub(crate) fn tidy(&mut self) {
         self.shrink_schedule(MAX_RANGES);
+        self.backlog.forget_below(self.ledger.next());
         if !self.header.has_log() {
             return;
         }

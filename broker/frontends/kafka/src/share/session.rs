@@ -323,7 +323,7 @@ async fn join(
             consumer,
         ))
         .await?;
-        grant.show(Detail::Member(options.group.clone()));
+        grant.show(Detail::Member(options.group.clone(), options.member));
         let member = HostedMember::join(&client.broker, reader, options).await?;
         Ok::<_, RequestError>((grant, member))
     };

@@ -2,8 +2,9 @@
 
 from typing import TYPE_CHECKING
 
-from .. import _redrive
+from .. import _job_list, _redrive
 from .._base_admin import Attempt, BaseAdmin
+from .._job_list import JobList, JobSearch
 from .._redrive import Redriven, RedriveOptions
 from .._streams import Group, Stream, StreamChanges, StreamSettings
 from ._client import Client
@@ -42,6 +43,11 @@ class Admin(BaseAdmin):
     async def groups(self, stream: str) -> list[Group]:
         """The consumer groups of a stream with their lag, ordered by name."""
         return await self._call_on(wait, stream, lambda attempt: attempt.groups(stream))
+
+    async def jobs(self, stream: str, group: str, **search: "Unpack[JobSearch]") -> JobList:
+        """The unfinished jobs of a group, as `felix.Admin.jobs` lists them."""
+        query = _job_list.encode(group, search)
+        return await self._call_on(wait, stream, lambda attempt: attempt.jobs(stream, group, query))
 
     async def redrive(
         self, stream: str, group: str, *, dead_letters: str, client: Client, **options: "Unpack[RedriveOptions]"

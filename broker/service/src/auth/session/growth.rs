@@ -86,7 +86,7 @@ impl Open {
         };
         match &self.detail {
             Some(Detail::Subscription(progress)) => Some(progress.cost),
-            Some(Detail::Member(_) | Detail::Requester) => Some(plain),
+            Some(Detail::Member(..) | Detail::Requester) => Some(plain),
             // It is being opened, and may wait for the recovery of the log.
             None => self.known_by_reader().map(|_| plain),
         }

@@ -115,6 +115,8 @@ metrics! {
         "Shards in which new jobs wait, because the failed jobs of a shared group or the records of stuck keys have reached their limit";
     GROUP_WAITING = "gauge" "felix_group_waiting_shards" ["stream, group"]
         "Added shards of which an ordered group gets nothing until it has finished the earlier records of their parents";
+    GROUP_STOPPED = "gauge" "felix_group_stopped_shards" ["stream, group, reason"]
+        "Shards in which a group has lag and gets nowhere; a series exists only while its reason applies";
     GROUP_MEMBERS = "gauge" "felix_group_members" ["stream, group"] "Members of a group";
     PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";

@@ -1,8 +1,11 @@
 //! The metrics of consumer groups: one series for each group that this broker's shards know, up to a limit.
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+};
 
-use felix_admin::Group;
+use felix_admin::{Group, StopReason};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
@@ -10,7 +13,7 @@ use super::{counters, gauges, register};
 use crate::{
     base::metrics::table::{
         GROUP_ATTEMPT, GROUP_HELD_UP, GROUP_LAG, GROUP_MEMBERS, GROUP_POSTPONED, GROUP_REDELIVERIES,
-        GROUP_STUCK, GROUP_UNACKNOWLEDGED, GROUP_WAITING,
+        GROUP_STOPPED, GROUP_STUCK, GROUP_UNACKNOWLEDGED, GROUP_WAITING,
     },
     shards::streams::{MAX_SERIES, OTHERS},
 };
@@ -29,6 +32,7 @@ pub(crate) struct GroupSeries {
     stuck_key_records: u64,
     held_up_shards: u64,
     waiting_shards: u64,
+    stopped_shards: BTreeMap<StopReason, u64>,
 }
 
 /// Turns the groups of each scrape into series. A shard counts redeliveries only while this broker leads it, so their plain sum would
@@ -110,13 +114,25 @@ impl GroupSeries {
             self.stuck_key_records = self.stuck_key_records.max(stuck.records.into());
             self.held_up_shards += u64::from(stuck.holds_up_shard);
         }
-        self.held_up_shards += group.shards.iter().filter(|part| part.is_held_up).count() as u64;
+        for reason in group.shards.iter().filter_map(|part| part.stopped) {
+            *self.stopped_shards.entry(reason).or_default() += 1;
+            self.held_up_shards += u64::from(reason == StopReason::FailedJobs);
+        }
         let waiting = group.shards.iter().filter(|part| part.waits_for_shard.is_some());
         self.waiting_shards += waiting.count() as u64;
     }
 
     fn labels(&self) -> [(&'static str, String); 2] {
         [("stream", self.stream.clone()), ("group", self.group.clone())]
+    }
+
+    /// One series for each reason that applies now.
+    fn stops(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
+        self.stopped_shards.iter().map(|(reason, shards)| {
+            let [stream, group] = self.labels();
+            let name = serde_json::json!(reason).as_str().unwrap_or_default().to_owned();
+            ([stream, group, ("reason", name)], *shards)
+        })
     }
 }
 
@@ -131,6 +147,11 @@ pub(super) fn register_groups(registry: &mut Registry, groups: &[GroupSeries]) {
     register(registry, &GROUP_STUCK, of(|group| group.stuck_key_records));
     register(registry, &GROUP_HELD_UP, of(|group| group.held_up_shards));
     register(registry, &GROUP_WAITING, of(|group| group.waiting_shards));
+    register(
+        registry,
+        &GROUP_STOPPED,
+        gauges(groups.iter().flat_map(GroupSeries::stops)),
+    );
     let named = groups.iter().filter(|group| group.stream != OTHERS);
     let redeliveries = named.map(|group| (group.labels(), group.redeliveries));
     register(registry, &GROUP_REDELIVERIES, counters(redeliveries));
