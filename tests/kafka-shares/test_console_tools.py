@@ -63,3 +63,12 @@ def test_kafka_configs_changes_a_group(group: ShareGroup, tools: Tools) -> None:
     printed = tools("ConfigCommand", f"--describe --group {group.topic}")
     assert "share.delivery.count.limit=3" in printed
     assert "share.auto.offset.reset=earliest" in printed
+
+
+def test_the_tool_creates_a_group_and_resets_it(group: ShareGroup, tools: Tools) -> None:
+    topic, jobs = group.topic, group.publish(count=12)
+    for position, lag in (("--to-latest", 0), ("--to-earliest", len(jobs))):
+        share_groups(tools, f"--reset-offsets --group {topic} --topic {topic} {position} --execute")
+        assert sum(int(row[4]) for row in described(tools, topic)) == lag
+    printed = tools("consumer.ConsoleShareConsumer", f"--topic {topic} --group {topic} --max-messages {len(jobs)}")
+    assert sorted(printed.split()) == sorted(jobs)

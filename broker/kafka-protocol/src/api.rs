@@ -107,4 +107,5 @@ apis! {
     ShareFetch = 78, 1..=2, flexible from 0;
     ShareAcknowledge = 79, 1..=2, flexible from 0;
     DescribeShareGroupOffsets = 90, 0..=1, flexible from 0;
+    AlterShareGroupOffsets = 91, 0..=0, flexible from 0;
 }

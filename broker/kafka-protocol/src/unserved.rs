@@ -81,8 +81,8 @@ fn layout(api_key: i16, version: i16) -> Option<(i16, &'static [Field])> {
         ),
         // ListConfigResources
         (74, 0..=1) => (0, &[Throttle, Error, Empty]),
-        // AlterShareGroupOffsets, DeleteShareGroupOffsets
-        (91 | 92, 0) => (0, &[Throttle, Error, Message, Empty]),
+        // DeleteShareGroupOffsets
+        (92, 0) => (0, &[Throttle, Error, Message, Empty]),
         _ => return None,
     })
 }

@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use felix_kafka_protocol::{
     ApiKey, Decode, Encode, ErrorCode, Reader, Refusal, TopicId, encode_response,
     messages::{
+        alter_share_group_offsets::*,
         consumer_group_heartbeat::{ConsumerGroupHeartbeatResponse, MemberUpdate},
         describe_share_group_offsets::*,
         share_acknowledge::*,
@@ -287,5 +288,40 @@ fn describe_offsets() {
         1,
         lag_at,
         &4_i64.to_be_bytes(),
+    );
+}
+
+#[test]
+fn alter_offsets() {
+    use theirs::alter_share_group_offsets_request::{
+        AlterShareGroupOffsetsRequestPartition as Partition, AlterShareGroupOffsetsRequestTopic as Topic,
+    };
+    let partition = Partition::default().with_partition_index(2).with_start_offset(10);
+    let topic = Topic::default()
+        .with_topic_name(orders())
+        .with_partitions(vec![partition]);
+    let request = theirs::AlterShareGroupOffsetsRequest::default()
+        .with_group_id(workers())
+        .with_topics(vec![topic]);
+    let request = read::<AlterShareGroupOffsetsRequest>(&request, 0);
+    assert_eq!(
+        (&*request.group_id, &*request.topics[0].name),
+        ("workers", "orders")
+    );
+    assert_eq!(request.topics[0].partitions, [(2, 10)]);
+
+    let topic = AlteredTopic {
+        name: "orders".to_owned(),
+        id: TOPIC,
+        partitions: vec![2, 3],
+        outcome: Err(refusal()),
+    };
+    let ours = AlterShareGroupOffsetsResponse(Ok(vec![topic]));
+    let response: theirs::AlterShareGroupOffsetsResponse = written(&ours, 0);
+    let partitions = &response.responses[0].partitions;
+    assert_eq!(partitions[0].error_message.as_deref(), Some(&*refusal().message));
+    assert_eq!(
+        (partitions[1].partition_index, partitions[1].error_code),
+        (3, refusal().code.code())
     );
 }

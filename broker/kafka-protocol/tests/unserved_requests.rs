@@ -59,7 +59,6 @@ fn responses_with_one_error() {
         DescribeCluster: DescribeClusterRequest -> DescribeClusterResponse,
         UnregisterBroker: UnregisterBrokerRequest -> UnregisterBrokerResponse,
         ListConfigResources: ListConfigResourcesRequest -> ListConfigResourcesResponse,
-        AlterShareGroupOffsets: AlterShareGroupOffsetsRequest -> AlterShareGroupOffsetsResponse,
         DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest -> DeleteShareGroupOffsetsResponse,
     }
 }

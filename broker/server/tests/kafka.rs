@@ -24,6 +24,7 @@ mod replays;
 mod search_by_time;
 pub(crate) mod share_consumer;
 mod share_groups;
+mod share_offsets;
 mod sizes;
 mod teams;
 mod topics;

@@ -188,6 +188,11 @@ impl BrokerContext {
         self.warnings.warn(kind, message);
     }
 
+    /// Like [`Self::warn`], but a warning about one subject, such as a group, does not hide those about a few others.
+    pub fn warn_about(&self, kind: &'static str, subject: &str, message: impl Display) {
+        self.warnings.warn_about(kind, subject, message);
+    }
+
     /// How near the broker is to any of its limits of publishers, subscriptions and their memory, from 0 to 1.
     pub fn open_shards_ratio(&self) -> f64 {
         let numbers = [&self.subscriptions, &self.publishers].map(|pool| (pool.count(), pool.limit()));

@@ -66,6 +66,7 @@ pub mod read {
 pub mod groups {
     pub use crate::{
         service::{
+            group_placement::{IfExists, Placement, PlacementError, place_group},
             group_settings::{MemberSettings, admit_member_settings},
             hosted_member::{HostedMember, MemberOptions},
             member::GroupMember,
@@ -112,7 +113,7 @@ pub mod access {
             unauthenticated::{Admission, RelayedLogins, UnauthenticatedConnections},
         },
         service::{
-            access::{authorize_commit, authorize_consumer, find_allowed, find_stream},
+            access::{authorize_commit, authorize_consumer, authorize_placement, find_allowed, find_stream},
             group_names::{Consumer, record_shared},
         },
     };

@@ -79,6 +79,7 @@ pub(super) async fn dispatch(
         ApiKey::ShareAcknowledge => handle_boxed!(share::acknowledge),
         ApiKey::ShareGroupDescribe => handle_boxed!(share::describe_groups),
         ApiKey::DescribeShareGroupOffsets => handle_boxed!(share::describe_offsets),
+        ApiKey::AlterShareGroupOffsets => handle_boxed!(share::alter_offsets),
         ApiKey::OffsetCommit => handle!(groups::offsets::offset_commit),
         ApiKey::OffsetFetch => handle!(groups::offsets::offset_fetch),
         ApiKey::OffsetDelete => handle!(groups::offsets::offset_delete),

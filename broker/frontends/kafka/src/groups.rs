@@ -5,7 +5,7 @@ pub(super) mod consumer;
 pub(super) mod former_member;
 pub(super) mod offsets;
 pub(super) mod rights;
-mod teams;
+pub(super) mod teams;
 
 use std::sync::Arc;
 

@@ -2,11 +2,13 @@
 
 mod acknowledge;
 mod acquire;
+mod creation;
 mod dead_letters;
 mod describe;
 mod fetch;
 mod heartbeat;
 mod registry;
+mod reset;
 mod session;
 mod settings;
 mod settlements;
@@ -19,6 +21,7 @@ pub(super) use describe::{describe_groups, describe_offsets, list_groups};
 pub(super) use fetch::fetch;
 pub(super) use heartbeat::heartbeat;
 pub(super) use registry::{OwnSession, Sessions};
+pub(super) use reset::alter_offsets;
 pub(super) use settings::{alter_settings, describe_settings};
 
 fn group_name(group_id: &str) -> Result<SubscriptionName, Refusal> {

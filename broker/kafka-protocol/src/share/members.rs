@@ -25,7 +25,7 @@ pub const ISOLATION_LEASE: Duration = Duration::from_secs(2);
 const MAX_MEMBERS: usize = 1000;
 /// The interval of heartbeats, as in Kafka.
 const INTERVAL_MS: i32 = 5000;
-/// The same while a topic of the member does not exist, so that a consumer which starts before its producer loses no time.
+/// The same while a topic of the member is not assigned, so that a consumer which starts before its producer loses no time.
 const SHORT_INTERVAL_MS: i32 = 1000;
 /// The session timeout, as in Kafka. It decides nothing about records.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
@@ -41,7 +41,7 @@ pub struct Heartbeat<'a> {
     pub request: &'a ShareGroupHeartbeatRequest,
     /// The member's topics: those of the request, or else [`Members::topics_of`].
     pub topics: BTreeSet<String>,
-    /// The id and the number of partitions of those that exist.
+    /// The id and the number of partitions of those that exist, and whose groups are ready.
     pub assignment: Vec<(TopicId, i32)>,
     /// What the client calls itself.
     pub client_id: String,
@@ -82,6 +82,19 @@ impl Members {
     /// The topics that a member has last named.
     pub fn topics_of(&self, group_id: &str, member_id: &str) -> Option<&BTreeSet<String>> {
         Some(&self.groups.get(group_id)?.get(member_id)?.topics)
+    }
+
+    /// The ids of the topics that a member was last assigned.
+    pub fn assigned_to(&self, group_id: &str, member_id: &str) -> BTreeSet<TopicId> {
+        let member = self.groups.get(group_id).and_then(|group| group.get(member_id));
+        let assignment = member.into_iter().flat_map(|member| &member.assignment);
+        assignment.map(|(id, _)| *id).collect()
+    }
+
+    /// Whether a member of the group subscribes to this topic.
+    pub fn reads(&self, group_id: &str, topic: &str) -> bool {
+        let mut members = self.groups.get(group_id).into_iter().flat_map(BTreeMap::values);
+        members.any(|member| member.topics.contains(topic))
     }
 
     /// Adds a member or renews it. `free` is the memory that is left, of which a team gets as much as it leaves to the others.

@@ -28,9 +28,10 @@ const LIMITS: RangeInclusive<u32> = 2..=1000;
 const NO_LIMIT: u32 = i32::MAX.unsigned_abs();
 
 /// Kafka's other settings of share groups, each with the value that Felix behaves like. They are remembered, and have no effect.
-const IGNORED: [(&str, &str); 7] = [
+const IGNORED: [(&str, &str); 8] = [
     (COPIES, "true"),
     ("share.assignment.interval.ms", "0"),
+    ("share.assignor.offload.enable", "false"),
     ("share.heartbeat.interval.ms", "5000"),
     ("share.isolation.level", "read_committed"),
     ("share.partition.max.record.locks", "10000"),

@@ -92,6 +92,7 @@ requests! {
     OffsetFetch: OffsetFetchRequest -> OffsetFetchResponse,
     SyncGroup: SyncGroupRequest -> SyncGroupResponse,
     DescribeShareGroupOffsets: DescribeShareGroupOffsetsRequest -> DescribeShareGroupOffsetsResponse,
+    AlterShareGroupOffsets: AlterShareGroupOffsetsRequest -> AlterShareGroupOffsetsResponse,
     ShareAcknowledge: ShareAcknowledgeRequest -> ShareAcknowledgeResponse,
     ShareFetch: ShareFetchRequest -> ShareFetchResponse,
     ShareGroupDescribe: ShareGroupDescribeRequest -> ShareGroupDescribeResponse,

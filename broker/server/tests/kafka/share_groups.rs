@@ -310,21 +310,6 @@ async fn an_ordered_group_takes_no_share_consumer() {
 }
 
 #[tokio::test]
-async fn a_new_group_does_not_skip_the_backlog_of_a_consumer_group_with_its_id() {
-    let (broker, mut admin) = managed_broker().await;
-    admin.kafka.produce(&batch(0..3, 8)).await.unwrap();
-    let mut former = Member::ready(Kafka::of(&broker).await, GROUP).await;
-    former.enter().await.unwrap();
-    former.commit(1).await.unwrap();
-    let mut consumer = consumer(&broker, "first").await;
-    assert_eq!(consumer.join().await, Err(ResponseError::GroupIdNotFound));
-
-    configure(&mut admin.kafka, GROUP, &[EARLIEST]).await.unwrap();
-    assert_eq!(consumer.join().await, Ok(vec![0]));
-    assert_eq!(counted(&consumer.jobs(3).await), [(0, 1), (1, 1), (2, 1)]);
-}
-
-#[tokio::test]
 async fn a_consumer_is_told_that_its_stream_has_no_room_for_its_group() {
     let (broker, _) = broker_of(|_| {}, json!({"class": "memory"})).await;
     Member::ready(Kafka::of(&broker).await, GROUP).await;

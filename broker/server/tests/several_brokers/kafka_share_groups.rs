@@ -14,6 +14,7 @@ use super::{
 use crate::{
     kafka::{
         client::{Kafka, batch},
+        member::Member,
         share_consumer::{ACCEPT, EARLIEST, REJECT, ShareConsumer, configure, counted, dead_letters},
     },
     support::STREAM,
@@ -124,4 +125,52 @@ async fn a_new_group_counts_a_gap_for_the_memory_shard_that_it_loses() {
     fetch().await;
     let gaps = "felix_kafka_gaps_total{reason=\"former_incarnation\"}";
     assert_eq!(cluster.metric(victim, gaps).await, 1);
+}
+
+#[tokio::test]
+#[ignore = "it waits for three brokers and an election; the long check `groups` of make test-long runs it"]
+async fn a_group_that_goes_on_at_committed_offsets_takes_consumers_while_shard_0_is_away() {
+    let mut cluster = three_brokers().await;
+    cluster
+        .put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let leaders = cluster.leaders(0, STREAM).await;
+    let addresses = [0, 1, 2].map(|partition| cluster.address(leaders[partition], KAFKA_PORT));
+    let connect = async |address| {
+        let mut kafka = Kafka::connect(address).await;
+        kafka.partition = 1;
+        kafka
+    };
+    let mut producer = connect(addresses[1]).await;
+    let produced = until(async || producer.produce(&batch(0..3, 8)).await, Result::is_ok).await;
+    // Each broker is tried, because any may be the coordinator.
+    let commit = async || {
+        let mut outcomes = Vec::new();
+        for address in addresses {
+            let mut former = Member::new(connect(address).await, GROUP);
+            former.coordinator().await.ok();
+            outcomes.push(former.commit(produced.unwrap() + 2).await);
+        }
+        outcomes
+    };
+    until(commit, |outcomes| outcomes.contains(&Ok(()))).await;
+    let join = async |id, brokers: &[_]| {
+        let mut outcomes = Vec::new();
+        for address in brokers {
+            outcomes.push(
+                ShareConsumer::new(connect(*address).await, GROUP, id)
+                    .await
+                    .join()
+                    .await,
+            );
+        }
+        outcomes
+    };
+    let is_assigned = |outcomes: &Vec<_>| outcomes.contains(&Ok(vec![0, 1, 2]));
+    until(async || join("first", &addresses).await, is_assigned).await;
+
+    cluster.kill(leaders[0]).await;
+    until(async || join("second", &addresses[1..]).await, is_assigned).await;
+    let mut consumer = ShareConsumer::new(producer, GROUP, "second").await;
+    assert_eq!(counted(&consumer.jobs(1).await), [(2, 1)]);
 }

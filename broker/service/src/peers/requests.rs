@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{
-    ClientList, FirstOffset, Group, JobList, JobQuery, RedriveGroup, Redriven, Room, ShardList, Storage,
-    Subscription, UnfinishedJobs,
+    ClientList, FirstOffset, Group, GroupUsers, JobList, JobQuery, RedriveGroup, Redriven, Room, ShardList,
+    Storage, Subscription, UnfinishedJobs,
 };
 use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
 use felix_wire::{Nanos, Start};
@@ -156,6 +156,12 @@ pub(crate) enum AdminRequest {
     OlderClients(ListOlderClients),
     /// Counts the readers of a stream that is to grow, at this version of the catalogue or later.
     Readers(CountReaders),
+    /// The offset after the last batch of each shard. This and the next two are sent only once the upgrade is finalized.
+    Tails(ListTails),
+    /// Creates a group in the shards that lack it: at their `offsets`, or else at `start`.
+    CreateGroupAt(CreateGroupAt),
+    /// Moves a group without members in the shards that have `offsets`.
+    ResetGroupAt(ResetGroupAt),
 }
 
 request!(pub(crate) ListClients -> ClientList, AdminRequest::Clients);
@@ -167,6 +173,12 @@ request!(pub(crate) ListNames(String) -> Vec<Subscription>, AdminRequest::Names)
 request!(pub(crate) DeleteName { stream: String, name: String, up_to: u64 } -> (bool, u64), AdminRequest::DeleteName);
 request!(pub(crate) ListGroups(String) -> Vec<Group>, AdminRequest::Groups);
 request!(pub(crate) ResetGroup { stream: String, name: String, to: ResetTo } -> usize, AdminRequest::ResetGroup);
+request!(pub(crate) ListTails(String) -> Vec<(u32, u64)>, AdminRequest::Tails);
+request!(
+    pub(crate) CreateGroupAt { stream: String, incarnation: String, name: String, is_ordered: bool, users: GroupUsers, start: ResetTo, offsets: BTreeMap<u32, u64> }
+    -> (), AdminRequest::CreateGroupAt
+);
+request!(pub(crate) ResetGroupAt { stream: String, incarnation: String, name: String, offsets: BTreeMap<u32, u64> } -> (), AdminRequest::ResetGroupAt);
 request!(pub(crate) Redrive { stream: String, name: String, request: RedriveGroup } -> Redriven, AdminRequest::RedriveGroup);
 request!(pub(crate) DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
 request!(pub(crate) DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use felix_catalogue::NameUse;
 use felix_log::LogSize;
-use felix_wire::{Commit, ErrorCode, StreamName};
+use felix_wire::{Commit, ErrorCode, StreamName, SubscriptionName};
 
 use crate::{
     auth::{
@@ -17,7 +17,7 @@ use crate::{
         group_names::{self, Consumer},
         local_shard::LocalShard,
     },
-    shards::{size_limit::is_above_charge, streams::Stream},
+    shards::{shard::ShardHandle, size_limit::is_above_charge, streams::Stream},
     subscriptions::commit::check_holder,
 };
 
@@ -78,22 +78,39 @@ pub async fn authorize_consumer(
     consumer: Consumer<'_>,
 ) -> Result<(), RequestError> {
     grant.bind_to_group(stream.name(), consumer.name)?;
+    check_charge(stream, &shard.0)?;
+    group_names::record_user(context, grant.session(), stream, Some(shard), &consumer).await
+}
+
+/// Checks that a client may have a group created or reset for it, whichever brokers lead the shards.
+pub async fn authorize_placement(
+    context: &BrokerContext,
+    session: &Session,
+    stream: &Stream,
+    name: &SubscriptionName,
+) -> Result<(), RequestError> {
+    session.precheck(stream.name(), Action::Subscribe)?;
+    session.check_group(stream.name(), name.as_str())?;
+    let consumer = Consumer { name, resumes: false };
+    group_names::record_user(context, session, stream, None, &consumer).await
+}
+
+/// Refuses to add a client's control batch to a log that is larger than its team is charged.
+pub(super) fn check_charge(stream: &Stream, shard: &ShardHandle) -> Result<(), RequestError> {
     let is_too_large = |mut size: LogSize| {
         // Retention keeps the acknowledgements of share consumers until their backlog is finished, and that needs members.
-        let of_share_groups = shard
-            .0
-            .read_core(|core| core.share_group_bytes(size.second_segment));
+        let of_share_groups = shard.read_core(|core| core.share_group_bytes(size.second_segment));
         size.later_bytes = size.later_bytes.saturating_sub(of_share_groups);
         is_above_charge(&stream.spec(), size)
     };
-    if shard.0.disk_log().is_some_and(|log| is_too_large(log.size())) {
+    if shard.disk_log().is_some_and(|log| is_too_large(log.size())) {
         let message = format!(
             "a log of stream {} is larger than its team is charged; raise its maxBytes or retention.bytes, or shorten its retention",
             stream.name()
         );
         return Err(RequestError::new(ErrorCode::StorageFull, message));
     }
-    group_names::record_user(context, grant.session(), stream, shard, &consumer).await
+    Ok(())
 }
 
 /// Checks that a client may commit for a named subscription, and that it still holds the name.

@@ -36,7 +36,7 @@ pub(super) async fn record_user(
     context: &BrokerContext,
     session: &Session,
     stream: &Stream,
-    shard: &LocalShard,
+    shard: Option<&LocalShard>,
     consumer: &Consumer<'_>,
 ) -> Result<(), RequestError> {
     let stream_name = stream.name().as_str();
@@ -50,7 +50,10 @@ pub(super) async fn record_user(
     if is_refused || !catalogue.lacks_name_user(&who, stream_name, name) {
         return Ok(());
     }
-    let is_here = is_in_shard(context, shard, consumer.name).await;
+    let is_here = match shard {
+        Some(shard) => is_in_shard(context, shard, consumer.name).await,
+        None => false,
+    };
     let allows = |kind| {
         catalogue
             .first_use_refusal(&who, stream_name, name, kind)

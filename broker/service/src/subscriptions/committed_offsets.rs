@@ -54,7 +54,7 @@ pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, Contr
 }
 
 /// Fails while a shard has yet to recover its state from its log.
-pub(super) fn check_logs_are_open(stream: &Stream) -> Result<(), ControlStateError> {
+pub(crate) fn check_logs_are_open(stream: &Stream) -> Result<(), ControlStateError> {
     for (_, shard) in stream.shards() {
         match shard.status().state {
             ShardState::Opening => return Err(ControlStateError::Opening),

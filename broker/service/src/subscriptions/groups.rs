@@ -7,6 +7,7 @@ pub(crate) mod backlog;
 pub(crate) mod hosted;
 pub(crate) mod lookup;
 pub(crate) mod peek;
+pub(crate) mod placement;
 pub(crate) mod storage;
 
 use std::{sync::Arc, time::Duration};

@@ -34,6 +34,7 @@ impl Coordinator {
             KafkaRequest::CheckTransactions(request) => request.encode(request.serve(self).await?),
             KafkaRequest::FenceProducer(request) => request.encode(request.serve(self).await?),
             KafkaRequest::ShareGroups(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::FelixOffsets(request) => request.encode(request.serve(self).await?),
             KafkaRequest::IsolationLease(request) => request.encode(request.serve(self).await?),
             KafkaRequest::DeadLetters(request) => request.encode(request.serve(self).await?),
             KafkaRequest::Delete(request) => request.encode(request.serve(self).await?),

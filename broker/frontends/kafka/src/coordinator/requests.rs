@@ -73,6 +73,9 @@ pub(crate) enum KafkaRequest {
     /// Asks where the shared groups with these names are in the receiver's shards. Without names, it asks for all that share consumers
     /// have used, without positions.
     ShareGroups(ListShareGroups),
+    /// Asks for Felix's own offsets in the receiver's shards, with `null` for one beyond the end. It is sent only once the upgrade is
+    /// finalized.
+    FelixOffsets(TranslateOffsets),
     /// Asks the coordinator whether a broker may give a share consumer isolated records. The response is `null` for an unknown member.
     IsolationLease(LeaseIsolation),
     /// Has the leader of a shard publish a batch of dead letters, in Base64. The sender has checked the consumer's right. No other
@@ -91,6 +94,7 @@ request!(pub(crate) ListTransactions -> Vec<felix_admin::Transaction>, KafkaRequ
 request!(pub(crate) AbortTransaction { id: String, client: String, number: u64 } -> bool, KafkaRequest::AbortTransaction);
 request!(pub(crate) FenceProducer { producer: String, epoch: u32 } -> (), KafkaRequest::FenceProducer);
 request!(pub(crate) ListShareGroups(BTreeSet<String>) -> Vec<SharePosition>, KafkaRequest::ShareGroups);
+request!(pub(crate) TranslateOffsets { stream: String, offsets: ShardOffsets } -> Vec<(u32, Option<u64>)>, KafkaRequest::FelixOffsets);
 request!(pub(crate) LeaseIsolation { group: String, member: String, broker: u64 } -> Option<bool>, KafkaRequest::IsolationLease);
 request!(pub(crate) PublishDeadLetters { stream: String, incarnation: String, shard: u32, producer: String, batch: String } -> (), KafkaRequest::DeadLetters);
 request!(

@@ -25,7 +25,7 @@ pub(super) fn check_name(client: &Client, group_id: &str) -> Result<(), ErrorCod
 }
 
 /// Whether the client is in a team, and another namespace has this id. An id under a team's prefix is always its own.
-pub(super) fn is_of_other_namespace(
+pub(crate) fn is_of_other_namespace(
     client: &Client,
     loaded: &CoordinatorState,
     group_id: &str,

@@ -3,16 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use felix_access::printable;
-use felix_broker_service::{
-    access::Action,
-    groups::{GroupPresence, presence_of_group},
-    routing::SHORT_TIMEOUT,
-};
+use felix_broker_service::access::Action;
 use felix_catalogue::Catalogue;
-use felix_core::MAX_GROUPS;
 use felix_kafka_protocol::{
-    ApiKey, ErrorCode, Refusal,
-    groups::stored::Key,
+    ApiKey, ErrorCode, Refusal, TopicId,
     messages::{
         consumer_group_heartbeat::{ConsumerGroupHeartbeatResponse, JOINING, MemberUpdate},
         share_group_describe::AssignedTopic,
@@ -20,10 +14,14 @@ use felix_kafka_protocol::{
     },
     share::Heartbeat,
 };
-use felix_wire::{GroupKind, StreamName, SubscriptionName};
-use tokio::time::{Instant, timeout_at};
+use felix_wire::{StreamName, SubscriptionName};
+use tokio::time::Instant;
 
-use super::{check_member_id, dead_letters, group_name, settings};
+use super::{
+    check_member_id,
+    creation::{PLACEMENT_TIMEOUT, ShareGroup},
+    dead_letters, group_name, settings,
+};
 use crate::{
     client::Client,
     coordinator::CoordinatorState,
@@ -58,7 +56,7 @@ fn log_final(client: &Client, group_id: &str, refusal: &Refusal) {
     if !RETRIED.contains(&refusal.code) {
         let (group, reason) = (printable(group_id), &refusal.message);
         let message = format_args!("a share consumer of the group {group} is refused: {reason}");
-        client.context.warn(refusal.code.name(), message);
+        client.broker.warn_about(refusal.code.name(), group_id, message);
     }
 }
 
@@ -84,19 +82,18 @@ async fn take_heartbeat(
         }
         None => return Err(ErrorCode::UnknownMemberId.into()),
     };
-    check_rights(client, &group, &topics)?;
+    for topic in &topics {
+        check_right(client, &group, topic)?;
+    }
     if known.as_ref() != Some(&topics) {
         check_any(client)?;
         check_dead_letters(client, &group, &topics)?;
-        check_groups(client, &loaded, &group, &topics).await?;
     }
-    let assigned = assignment(client, &client.broker.catalogue().current(), &topics);
+    let former =
+        loaded.with_share_members(|members, _, _| members.assigned_to(group.as_str(), &request.member_id))?;
     let heartbeat = Heartbeat {
         request,
-        assignment: assigned
-            .iter()
-            .map(|topic| (topic.id, topic.partitions))
-            .collect(),
+        assignment: ready_topics(client, &loaded, &group, &topics, &former).await?,
         topics,
         client_id: client.id.clone(),
         client_host: format!("/{}", client.peer.socket.address.ip().to_canonical()),
@@ -134,12 +131,11 @@ pub(super) fn assignment<'a>(
 }
 
 /// The leaders check the same when the member fetches, but only this response has a place for the reason.
-fn check_rights(client: &Client, group: &SubscriptionName, topics: &BTreeSet<String>) -> Result<(), Refusal> {
-    if !are_enforced(client) {
-        return Ok(());
-    }
-    for name in topics.iter().filter_map(|topic| StreamName::new(topic).ok()) {
-        check_topic(client, name.as_str())?;
+pub(super) fn check_right(client: &Client, group: &SubscriptionName, topic: &str) -> Result<(), Refusal> {
+    if are_enforced(client)
+        && let Ok(name) = StreamName::new(topic)
+    {
+        check_topic(client, topic)?;
         let checked = client.session.check_group(&name, group.as_str());
         checked.map_err(|error| Refusal::new(ErrorCode::GroupAuthorizationFailed, error.message))?;
     }
@@ -180,58 +176,32 @@ fn check_dead_letters(
     Ok(())
 }
 
-/// Refuses a group that is not a shared one, that cannot be created, or that would skip a backlog. If the first two cannot be told in
-/// time, the leaders refuse the member.
-async fn check_groups(
+/// The topics that the member is assigned. It has got those with the `former` ids before, and the groups of the others are prepared first.
+async fn ready_topics(
     client: &Client,
     coordinator: &CoordinatorState,
-    group: &SubscriptionName,
+    name: &SubscriptionName,
     topics: &BTreeSet<String>,
-) -> Result<(), Refusal> {
-    let deadline = Instant::now() + SHORT_TIMEOUT;
-    for topic in topics {
-        let Some(stream) = client.broker.catalogue().streams().get(topic) else {
-            continue;
-        };
-        let would_skip = would_skip_backlog(client, coordinator, group, topic)?;
-        match timeout_at(deadline, presence_of_group(&client.broker, &stream, group)).await {
-            Ok(Ok(GroupPresence::Exists(kind))) if kind != GroupKind::Shared => {
-                let message = format!(
-                    "the group {group} of the stream {topic} is of the kind `{}`, and a share consumer needs a shared one; use another group.id",
-                    kind.as_str()
-                );
-                return Err(Refusal::new(ErrorCode::InconsistentGroupProtocol, message));
+    former: &BTreeSet<TopicId>,
+) -> Result<Vec<(TopicId, i32)>, Refusal> {
+    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
+    let existing = assignment(client, &client.broker.catalogue().current(), topics);
+    let mut ready = Vec::new();
+    for topic in existing {
+        if !former.contains(&topic.id) {
+            let stream = client.broker.catalogue().streams().get(&topic.name);
+            let Some(stream) = stream else { continue };
+            let group = ShareGroup {
+                client,
+                coordinator,
+                name,
+                stream: &stream,
+            };
+            if !Box::pin(group.prepare(deadline)).await? {
+                continue;
             }
-            Ok(Ok(GroupPresence::NoRoom)) => {
-                let message = format!(
-                    "the stream {topic} has reached its limit of {MAX_GROUPS} groups; delete one with `felix groups`"
-                );
-                return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
-            }
-            Ok(Ok(GroupPresence::Absent)) if would_skip => {
-                let message = format!(
-                    "the consumer group {group} has committed offsets in {topic}, and a new share group would skip the records after them; set share.auto.offset.reset for the group, or use another group.id"
-                );
-                return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
-            }
-            // The leaders do not know the committed offsets, so the consumer has to try again.
-            Ok(Err(_)) | Err(_) if would_skip => return Err(ErrorCode::CoordinatorLoadInProgress.into()),
-            Ok(Ok(GroupPresence::Exists(_) | GroupPresence::Absent) | Err(_)) | Err(_) => {}
         }
+        ready.push((topic.id, topic.partitions));
     }
-    Ok(())
-}
-
-/// Whether a consumer group of this name has read the topic, and nobody has said where the share group is to begin.
-fn would_skip_backlog(
-    client: &Client,
-    coordinator: &CoordinatorState,
-    group: &SubscriptionName,
-    topic: &str,
-) -> Result<bool, ErrorCode> {
-    if settings::read(&client.context, group.as_str()).has_start() {
-        return Ok(false);
-    }
-    let committed = coordinator.offsets(&Key::of_topic(group.as_str(), topic))?;
-    Ok(!committed.is_empty())
+    Ok(ready)
 }

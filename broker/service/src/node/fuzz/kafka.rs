@@ -66,6 +66,9 @@ pub(super) fn requests(input: &[u8]) {
         Some(ApiKey::ShareGroupDescribe) => {
             decode::<messages::share_group_describe::ShareGroupDescribeRequest>
         }
+        Some(ApiKey::AlterShareGroupOffsets) => {
+            decode::<messages::alter_share_group_offsets::AlterShareGroupOffsetsRequest>
+        }
         Some(ApiKey::DescribeShareGroupOffsets) => {
             decode::<messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequest>
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use felix_core::Users;
 use felix_wire::{ErrorCode, GroupKind, ShardId, SubscriptionName};
 
 use crate::{
@@ -42,7 +43,7 @@ pub(super) async fn in_shard(
     })
 }
 
-async fn in_own_shard(
+pub(super) async fn in_own_shard(
     context: &BrokerContext,
     stream: &Stream,
     number: ShardId,
@@ -93,6 +94,8 @@ pub(super) fn parse(
 pub enum GroupPresence {
     /// A group of this kind.
     Exists(GroupKind),
+    /// A shared group that share consumers have created so lately that other shards may still lack it.
+    BeingCreated,
     /// No group yet.
     Absent,
     /// No group, and no room for another one.
@@ -107,6 +110,9 @@ pub async fn presence_of_group(
 ) -> Result<GroupPresence, RequestError> {
     let found = in_shard(context, stream, ShardId(0), name).await?;
     Ok(match found.lookup.group {
+        Some(group) if group.start.is_some() && found.users == Users::ShareConsumers => {
+            GroupPresence::BeingCreated
+        }
         Some(group) => GroupPresence::Exists(group.kind),
         None if found.is_full => GroupPresence::NoRoom,
         None => GroupPresence::Absent,
