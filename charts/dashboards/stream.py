@@ -205,6 +205,15 @@ def state() -> list[Panel]:
             {"{{group}} on " + NAME: f"topk({TOP}, {by_stream(of_stream('felix_group_postponed_records'), 'group')})"},
         ).no_value("no group"),
         graph(
+            "Stopped groups",
+            "Shards in which a group has lag and gets nowhere, by the reason. `felix groups show` lists its jobs.",
+            {
+                "{{group}} on "
+                + NAME
+                + ": {{reason}}": f"topk({TOP}, {by_stream(of_stream('felix_group_stopped_shards'), 'group, reason')})"
+            },
+        ).no_value("no group has stopped"),
+        graph(
             "Age of the oldest id",
             "A record that is sent again within this time is stored once. The line is the lowest of the stream's shards.",
             {NAME: by_stream(of_stream("felix_stream_oldest_id_age_seconds"), aggregation="min")},

@@ -284,8 +284,11 @@ def test_the_unfinished_jobs_of_a_group_are_searched(broker: Broker, client: fel
             until(lambda: admin.jobs("orders", "billing", only="failed").jobs)
             [failed] = admin.jobs("orders", "billing", key=" 47&").jobs
             assert (failed.key, failed.state, failed.attempts) == (b"order 47&11", "retrying", 1)
-            assert failed.next_attempt and failed.next_attempt > failed.published
+            assert failed.next_attempt
+            assert failed.next_attempt > failed.published
             first = admin.jobs("orders", "billing", limit=1)
-            assert first.has_more and first.jobs[0].holder and first.jobs[0].holder.address
+            assert first.has_more
+            assert first.jobs[0].holder
+            assert first.jobs[0].holder.address
     with pytest.raises(ValueError, match="limit: must be between 1 and 1000"):
         admin.jobs("orders", "billing", limit=0)

@@ -18,6 +18,7 @@ mod delete_records;
 mod groups;
 mod guides;
 mod hash_password;
+mod jobs;
 mod limits;
 mod operate;
 mod patterns;

@@ -84,3 +84,28 @@ async fn a_group_is_listed_reset_and_deleted_at_any_broker() {
         until_listed(&cluster, 2, class, |groups| *groups == json!([])).await;
     }
 }
+
+#[tokio::test]
+async fn any_broker_lists_the_jobs_of_all_shards_and_names_those_that_are_away() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    let spec = json!({"class": "durable", "shards": 3});
+    cluster.put_stream(0, "orders", spec).await;
+    let client = cluster[0].client().await;
+    let member = within(client.subscribe("orders").group("billing").open())
+        .await
+        .unwrap();
+    until_listed(&cluster, 1, "orders", |groups| groups[0]["shards"][2].is_object()).await;
+    within(member.close()).await.unwrap();
+    send(&publisher(&client, "orders").await, 0..RECORDS, 8).await;
+
+    let path = "streams/orders/groups/billing/jobs?limit=1000";
+    let all = cluster.get(1, path).await["jobs"].as_array().unwrap().clone();
+    assert_eq!(all.len() as u64, RECORDS);
+    assert!(all.is_sorted_by_key(|job| job["publishedMs"].as_u64()));
+    cluster.kill(2).await;
+    let list = cluster.get(1, path).await;
+    let away = &list["unavailable"][0]["shard"];
+    assert!(away.is_number(), "{list}");
+    let others = Vec::from_iter(all.iter().filter(|job| job["shard"] != *away));
+    assert_eq!(list["jobs"], json!(others));
+}
