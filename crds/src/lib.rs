@@ -15,6 +15,7 @@ mod bounds;
 mod cluster;
 mod condition;
 mod duration;
+mod group;
 mod quantity;
 mod reason;
 mod reference;
@@ -53,6 +54,7 @@ pub use cluster::{
 };
 pub use condition::{Condition, ConditionStatus, Finding, MAX_MESSAGE_BYTES, merge};
 pub use duration::{DurationError, DurationText};
+pub use group::{BackoffSpec, GroupSpec, GroupStart};
 pub use quantity::{ByteQuantity, CpuQuantity, QuantityError};
 pub use reason::{Reason, StallPolicy};
 pub use retention::RetentionSpec;

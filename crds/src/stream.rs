@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     access::{AccessRule, Right},
     condition::Condition,
+    group::GroupSpec,
     quantity::{at_most, byte_count, byte_count_schema, optional_byte_count},
     retention::{RetentionSpec, deletion_age, parse_age},
     shared::DeletionPolicy,
@@ -248,6 +249,14 @@ pub struct FelixStreamSpec {
         "access: move rules with a prefix or the right manage to authentication.access of the FelixCluster"
     ))]
     pub access: Option<Vec<AccessRule>>,
+    /// Consumer groups that exist before their first worker, with the settings that hold for all their workers. Removing one from
+    /// this list removes only its settings, and keeps the group with its jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 100))]
+    #[x_kube(validation = Rule::new("self.all(g, self.exists_one(h, h.name == g.name))").message(
+        "groups: list each name only once"
+    ))]
+    pub groups: Option<Vec<GroupSpec>>,
 }
 
 impl FelixStreamSpec {

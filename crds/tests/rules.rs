@@ -1203,3 +1203,26 @@ fn a_stored_cluster_with_additions_is_read_whole() {
         assert_eq!(json!(read.spec)[field], stored["spec"][field], "{field}");
     }
 }
+
+#[test]
+fn a_group_has_a_name_of_its_own_and_drops_no_jobs() {
+    let with_groups = |groups: Value| stream(&json!({ "clusterRef": { "name": "demo" }, "groups": groups }));
+    let backoff = |first: &str| with_groups(json!([{ "name": "payers", "backoff": { "first": first } }]));
+    let payers = json!({ "name": "payers", "maxAttempts": 5, "deadLetters": "payments-dead" });
+    check(&with_groups(
+        json!([payers, { "name": "Audit_1", "ordered": true }]),
+    ))
+    .unwrap();
+    refused(&with_groups(json!([payers, payers])), "each name only once");
+    refused(&with_groups(json!([{ "name": "kafka:payers" }])), "name: use");
+    refused(
+        &with_groups(json!([{ "name": "payers", "maxAttempts": 5 }])),
+        "would drop jobs",
+    );
+    for delay in ["100ms", "1h30m", "24h"] {
+        check(&backoff(delay)).unwrap();
+    }
+    for delay in ["99ms", "25h", "5", "1d"] {
+        refused(&backoff(delay), "from 100ms to 24h");
+    }
+}

@@ -101,6 +101,9 @@ pub struct Group {
     /// The settings that Kafka's clients have given the share group of this name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub share_settings: BTreeMap<String, String>,
+    /// What holds for a shared or an ordered group. Brokers leave it out among themselves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settings: Option<crate::GroupSettings>,
 }
 
 /// The kinds of clients that have ever joined a shared group.
@@ -186,7 +189,11 @@ pub struct StuckKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ResetGroup {
     /// `earliest`, `latest`, or a time in RFC 3339.
-    pub to: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+    /// In place of `to`, the offset of the next record by the number of its shard. The group stays where it is in the other shards.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub offsets: BTreeMap<u32, u64>,
 }
 
 /// The body of `POST /api/v1/streams/{name}/groups/{group}/redrive`. A dead letter's header has these values.

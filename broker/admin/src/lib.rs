@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod error;
 mod group;
+mod group_settings;
 mod job_list;
 mod jobs;
 mod limits;
@@ -45,6 +46,7 @@ pub use self::{
         Group, GroupKind, GroupList, GroupNames, GroupShard, GroupUsers, KAFKA_GROUP_PREFIX,
         MAX_REDRIVEN_OFFSETS, NameUsers, RedriveGroup, Redriven, ResetGroup, StuckKey,
     },
+    group_settings::{DeclaredGroup, GroupChanges, GroupSettings, GroupSource, GroupSpec, StoredGroup},
     job_list::{
         CutShort, DEFAULT_LISTED_JOBS, Job, JobFilter, JobHolder, JobList, JobQuery, JobState,
         MAX_LISTED_JOBS, StopReason, StoppedShard, UnavailableShard,

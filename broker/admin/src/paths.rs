@@ -77,6 +77,11 @@ pub fn jobs(name: &str, group: &str, query: &JobQuery) -> String {
     format!("{}?{}", all_jobs(name, group), parameters.join("&"))
 }
 
+/// One consumer group of a stream.
+pub(crate) fn group(stream: &str, name: &str) -> String {
+    format!("{}/{}", groups(stream), encode(name))
+}
+
 /// The restore of a stream.
 pub(crate) fn restore(name: &str) -> String {
     format!("/api/v1/restores/{}", encode(name))

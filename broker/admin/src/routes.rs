@@ -439,7 +439,7 @@ fn begin_path(name: &str, origin: u64, topic_settings: Option<&BTreeMap<String, 
     }
 }
 
-fn restore_path(restore: &Restore, rest: &str) -> String {
+pub(crate) fn restore_path(restore: &Restore, rest: &str) -> String {
     format!(
         "{}{rest}?incarnation={}",
         paths::restore(&restore.name),

@@ -8,7 +8,7 @@ use felix_fields::{MAX_AGE_SECONDS, history_warning};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{Resources, Rule, Storage};
+use crate::{Resources, Rule, Storage, StoredGroup};
 
 /// The revision of a stream that does not exist. See [`Client::put_stream_at`](crate::Client::put_stream_at).
 pub const NO_REVISION: &str = "none";
@@ -92,6 +92,9 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// Each rise of its number of shards, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub growths: Vec<Growth>,
+    /// The settings that it stores for its groups, by their names.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub groups: BTreeMap<String, StoredGroup>,
     /// Sentences for people about settings that are probably not what they want.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

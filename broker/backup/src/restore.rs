@@ -3,6 +3,7 @@
 mod dead_letters;
 mod existing;
 mod expiry;
+mod group_settings;
 mod growth;
 pub(crate) mod jobs;
 mod kafka;
@@ -343,6 +344,7 @@ async fn fill(
     request: &BeginRestore<Value>,
     restore: &Restore,
 ) -> Result<Vec<Uploaded>, Error> {
+    group_settings::put(cluster, entry, restore).await?;
     share_groups::announce(cluster, entry, restore).await?;
     let upload = async |number: usize| {
         let upload = ShardUpload {

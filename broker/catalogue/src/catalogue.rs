@@ -37,7 +37,7 @@ pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, kafka_node_id};
 pub use defaults::Omitted;
 pub use group_names::{GroupNames, NameRefusal, NameUse, SharedName, WITHOUT_NAMESPACE};
-pub use groups::{GroupEntry, GroupSource, MAX_GROUPS_OF_STREAM, SettingsRefusal};
+pub use groups::{GroupEntry, GroupSource, SettingsRefusal};
 pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
 pub use locations::{NODE_GRAMMAR, ZONE_GRAMMAR, is_node, is_zone};

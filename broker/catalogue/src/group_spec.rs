@@ -17,7 +17,7 @@ const BACKOFF_MS: RangeInclusive<u32> = 100..=86_400_000;
 const KAFKA_LIMIT: &str = "share.delivery.count.limit";
 const KAFKA_DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 /// The limit by which Kafka's clients ask for attempts without an end.
-const KAFKA_NO_LIMIT: u32 = i32::MAX.unsigned_abs();
+pub(crate) const KAFKA_NO_LIMIT: u32 = i32::MAX.unsigned_abs();
 
 /// Where a new group begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,8 +70,8 @@ impl GroupSpec {
             return Err(SpecError::new("maxAttempts", message));
         }
         for (field, delay) in [
-            ("backoff.firstMs", self.backoff_first_ms),
-            ("backoff.maxMs", self.backoff_max_ms),
+            ("backoffFirstMs", self.backoff_first_ms),
+            ("backoffMaxMs", self.backoff_max_ms),
         ] {
             if let Some(delay) = delay.filter(|delay| !BACKOFF_MS.contains(delay)) {
                 let message = format!("is {delay} ms, must be 100 ms to 24 hours");
@@ -82,7 +82,7 @@ impl GroupSpec {
             && max < first
         {
             let message = format!("is {max} ms, must be at least the first delay of {first} ms");
-            return Err(SpecError::new("backoff.maxMs", message));
+            return Err(SpecError::new("backoffMaxMs", message));
         }
         Ok(())
     }
@@ -170,11 +170,11 @@ mod tests {
         for (fields, field) in [
             (json!({"maxAttempts": 3}), "maxAttempts"),
             (json!({"maxAttempts": 0, "deadLetters": "dead"}), "maxAttempts"),
-            (json!({"backoffFirstMs": 99}), "backoff.firstMs"),
-            (json!({"backoffMaxMs": 86_400_001}), "backoff.maxMs"),
+            (json!({"backoffFirstMs": 99}), "backoffFirstMs"),
+            (json!({"backoffMaxMs": 86_400_001}), "backoffMaxMs"),
             (
                 json!({"backoffFirstMs": 201, "backoffMaxMs": 200}),
-                "backoff.maxMs",
+                "backoffMaxMs",
             ),
         ] {
             assert_eq!(spec(fields).check().unwrap_err().field, field);

@@ -8,6 +8,7 @@ mod catalogue;
 mod charge;
 mod failure_domains;
 mod file;
+mod group_changes;
 mod group_spec;
 mod reader_room;
 mod reserve;
@@ -18,16 +19,17 @@ mod stuck_keys;
 
 pub use catalogue::{
     Announcement, BeginRestore, BudgetRefusal, Catalogue, Change, ChangeError, Contact, GroupEntry,
-    GroupNames, GroupSource, Growth, GrowthRefusal, Limits, MAX_BROKERS, MAX_GROUPS_OF_STREAM, Member, Move,
-    NODE_GRAMMAR, NameRefusal, NameUse, Omitted, PutAuthentication, PutOutcome, PutStream,
-    REPLICATION_FACTOR, ReplicaEntry, Replicas, Restore, RestoreRefusal, RestoredShard, SettingsRefusal,
-    ShardEntry, ShardRef, ShareSettings, SharedName, StreamEntry, Team, Teams, TopicExtras, VolumeRoom,
-    WITHOUT_NAMESPACE, ZONE_GRAMMAR, hosts_coordinator, is_node, is_zone, kafka_node_id,
+    GroupNames, GroupSource, Growth, GrowthRefusal, Limits, MAX_BROKERS, Member, Move, NODE_GRAMMAR,
+    NameRefusal, NameUse, Omitted, PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR,
+    ReplicaEntry, Replicas, Restore, RestoreRefusal, RestoredShard, SettingsRefusal, ShardEntry, ShardRef,
+    ShareSettings, SharedName, StreamEntry, Team, Teams, TopicExtras, VolumeRoom, WITHOUT_NAMESPACE,
+    ZONE_GRAMMAR, hosts_coordinator, is_node, is_zone, kafka_node_id,
 };
 pub use charge::{CHARGE_PER_ID, Resources};
 pub use failure_domains::{Crowding, Domain, FailureDomains};
 pub use felix_fields::{MAX_AGE_SECONDS, Release};
 pub use file::{FileStore, OpenError};
+pub use group_changes::GroupChanges;
 pub use group_spec::{GroupSettings, GroupSpec, GroupStart};
 pub use reader_room::{
     ConnectionLimits, ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad, ReopeningShard, ShardDemand,

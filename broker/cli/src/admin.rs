@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod delete_records;
+pub(crate) mod group_settings;
 mod group_stops;
 mod group_waits;
 pub(crate) mod groups;

@@ -7,6 +7,7 @@ mod access;
 pub(crate) mod backup;
 mod delete_records;
 mod get;
+mod group_settings;
 mod limits;
 mod line;
 mod policies;
@@ -31,6 +32,7 @@ use crate::{exit::Failure, publish::LineSet};
 pub(crate) use access::{Access, Rights};
 pub(crate) use delete_records::DeleteRecords;
 pub(crate) use get::GetKey;
+pub(crate) use group_settings::{CreateGroup, DeclareGroup, ShardOffsets, UpdateGroup};
 pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
 pub(crate) use redrive::Redrive;
@@ -88,6 +90,7 @@ pub(crate) enum Command {
     /// What the plugin of 0.7.0 sends for `streams list` and `groups list`.
     List(Listed),
     ShowGroup(ShowGroup),
+    DeclareGroup(DeclareGroup),
     ResetGroup(ResetGroup),
     Redrive(Redrive),
     ReserveName(ReserveName),
@@ -322,8 +325,13 @@ pub(crate) struct ResetGroup {
     #[arg(value_parser = values::group)]
     pub(crate) name: String,
     /// Where the group resumes: earliest, latest, an age such as 10m, or a time such as 2026-05-04T12:00Z
-    #[arg(long, value_name = "START", value_parser = values::group_origin, allow_negative_numbers = true)]
-    pub(crate) to: Origin,
+    #[arg(long, required_unless_present = "offsets", value_name = "START", value_parser = values::group_origin, allow_negative_numbers = true)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) to: Option<Origin>,
+    /// Where the group resumes in these shards, such as 0=17,1=40. It stays where it is in the others
+    #[arg(long, conflicts_with = "to", value_name = "SHARD=OFFSET,...")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) offsets: Option<ShardOffsets>,
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,
@@ -380,6 +388,14 @@ pub(crate) enum Origin {
     Earliest,
     Offset(u64),
     Time(Timestamp),
+}
+
+impl ResetGroup {
+    /// Where the group is to resume, in words.
+    pub(crate) fn target(&self) -> String {
+        let offsets = self.offsets.as_ref().map(ShardOffsets::to_string);
+        self.to.map(|to| to.to_string()).or(offsets).unwrap_or_default()
+    }
 }
 
 impl Command {
@@ -446,7 +462,7 @@ fn mistake(command: &Command, options: Options, to_terminal: bool) -> Option<&'s
     }
     // For a time in the future the broker would move to the next record, although that is older than the time.
     if let Command::ResetSubscription(ResetSubscription { to, .. })
-    | Command::ResetGroup(ResetGroup { to, .. }) = command
+    | Command::ResetGroup(ResetGroup { to: Some(to), .. }) = command
         && matches!(to, Origin::Time(time) if *time > Timestamp::now())
     {
         return Some("--to is in the future; write an earlier time, or latest");

@@ -82,7 +82,9 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         Command::ResetGroup(flags) => (!flags.yes).then(|| {
             format!(
                 "move the group {} of {} to {}",
-                flags.name, flags.stream, flags.to
+                flags.name,
+                flags.stream,
+                flags.target()
             )
         }),
         Command::AbortTransaction(flags) => (!flags.yes).then(|| {
@@ -106,6 +108,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::ShowGroup(_)
         | Command::AllGroups
         | Command::List(_)
+        | Command::DeclareGroup(_)
         | Command::Redrive(_)
         | Command::Brokers
         | Command::Access(_)

@@ -57,6 +57,8 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "groups", "List the groups of all streams", "groups"),
     (ShownIn::Both, "groups list", "List the groups of one stream", "groups list orders"),
     (ShownIn::Both, "groups show", "Find out why the job of order 4711 is stuck", "groups show orders billing --key 4711"),
+    (ShownIn::Both, "groups create", "Declare a group whose failed jobs become dead letters", "groups create orders billing --dead-letters failed-orders"),
+    (ShownIn::Both, "groups update", "Give the jobs of a group more attempts", "groups update orders billing --max-attempts 10"),
     (ShownIn::Both, "groups reset", "Let a group process all stored records again", "groups reset orders billing --to earliest"),
     (ShownIn::Both, "groups redrive", "Let a group try its dead letters again", "groups redrive orders billing --dead-letters failed-orders"),
     (ShownIn::Both, "groups reserve", "Keep teams out of a group that they share", "groups reserve orders billing --for felix"),

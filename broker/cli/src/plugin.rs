@@ -207,6 +207,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::ShowGroup(_)
         | Command::AllGroups
         | Command::List(_)
+        | Command::DeclareGroup(_)
         | Command::ResetGroup(_)
         | Command::Redrive(_)
         | Command::ReserveName(_)

@@ -107,6 +107,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                     | Command::LimitStream(_)
                     | Command::ResetSubscription(_)
                     | Command::DeleteSubscription(_)
+                    | Command::DeclareGroup(_)
                     | Command::ResetGroup(_)
                     | Command::Redrive(_)
                     | Command::ReserveName(_)
@@ -206,6 +207,10 @@ async fn execute(
         Command::ShowGroup(flags) => stop.guard(jobs::show(&flags, &connection, options)).await?,
         Command::AllGroups | Command::List(Listed::Groups) => {
             stop.guard(groups::list_all(&connection, options)).await?
+        }
+        Command::DeclareGroup(flags) => {
+            stop.guard(admin::group_settings::run(&flags, &connection, options))
+                .await?
         }
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,

@@ -1,6 +1,8 @@
 //! The client of the admin API. Responses and specs pass as JSON text, so a change keeps the settings that only a newer broker knows.
 
-use felix_admin::{Client, Config, Error, PutOptions, PutStream, Setting, paths};
+use std::collections::BTreeMap;
+
+use felix_admin::{Client, Config, Error, PutOptions, PutStream, ResetGroup, Setting, paths};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use serde_json::Value;
@@ -104,6 +106,40 @@ impl Admin {
         self.call(Access::Write, |client| async move {
             let response = client.delete_stream(&name, &owner, None).await?;
             Ok(serde_json::json!(response).to_string())
+        })
+    }
+
+    fn declare_group(
+        &self,
+        stream: String,
+        name: String,
+        changes: &str,
+        is_new: bool,
+    ) -> PyResult<Operation> {
+        let changes: Value =
+            serde_json::from_str(changes).map_err(|error| PyValueError::new_err(error.to_string()))?;
+        self.call(Access::Write, |client| async move {
+            let declared = if is_new {
+                client.create_group(&stream, &name, &changes).await?
+            } else {
+                client.update_group(&stream, &name, &changes).await?
+            };
+            Ok(serde_json::json!(declared).to_string())
+        })
+    }
+
+    fn reset_group(
+        &self,
+        stream: String,
+        name: String,
+        to: Option<String>,
+        offsets: BTreeMap<u32, u64>,
+    ) -> PyResult<Operation> {
+        self.call(Access::Write, |client| async move {
+            client
+                .reset_group(&stream, &name, &ResetGroup { to, offsets })
+                .await?;
+            Ok("{}".to_owned())
         })
     }
 

@@ -10,6 +10,7 @@ mod consoles;
 pub(crate) mod consumer_protocol;
 mod crowds;
 mod deleted_records;
+mod group_settings;
 mod groups;
 mod keys;
 mod latest_values;

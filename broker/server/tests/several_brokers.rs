@@ -9,6 +9,7 @@ mod client_failover;
 mod compaction;
 mod conditions;
 mod crowds;
+mod declared_groups;
 mod default_age;
 mod deleted_records;
 mod direct_routes;

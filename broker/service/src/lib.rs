@@ -66,11 +66,12 @@ pub mod read {
 pub mod groups {
     pub use crate::{
         service::{
+            group_declaration::{Declaration, DeclarationError, declare_group, declare_groups_of_owner},
             group_placement::{IfExists, Placement, PlacementError, place_group},
-            group_settings::{MemberSettings, admit_member_settings},
+            group_settings::{MemberSettings, admit_member_settings, check_dead_letter_stream},
             hosted_member::{HostedMember, MemberOptions},
             member::GroupMember,
-            share_settings::change_share_settings,
+            share_settings::{StoredChanges, change_share_settings},
         },
         subscriptions::{
             group_admin::{list as list_local_groups, list_share_groups},

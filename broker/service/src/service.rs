@@ -4,6 +4,7 @@
 pub(crate) mod access;
 pub mod deletion;
 pub(crate) mod get;
+pub(crate) mod group_declaration;
 pub(crate) mod group_names;
 pub(crate) mod group_placement;
 pub(crate) mod group_settings;

@@ -204,6 +204,7 @@ pub(super) fn spec(run: &ValidatedRun, sizes: Sizes) -> FelixStreamSpec {
         publish_bytes_per_second: None,
         deduplication_window: None,
         compression: settings.compression,
+        groups: None,
         overload: OverloadPolicy::Pace,
         slow_subscriber: SlowSubscriberSpec {
             policy: SlowPolicy::default(),

@@ -1,6 +1,6 @@
 //! Reconciles one FelixStream: makes the broker's stream match the spec, and writes the status.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use felix_admin::{ErrorBody, Mode, Stream, StreamClass, StreamResponse};
 use felix_crds::FelixStream;
@@ -11,6 +11,7 @@ use super::{
     admission::{self, Admission},
     adoption, creation,
     deletion::{self, Claim, Progress},
+    groups,
     growth::{self, Shortfall},
     logs,
     lookup::{find, is_cluster_starting},
@@ -231,7 +232,14 @@ impl StreamReconciler {
                     kept?;
                 }
                 tracing::info!(stream = %wanted.name, owner = %wanted.owner, "putting the stream");
-                let response = broker.put_stream(&wanted.name, &request).await;
+                let new_groups = if found.is_none() {
+                    groups::wanted(stream)
+                } else {
+                    BTreeMap::new()
+                };
+                let response = broker
+                    .put_stream_with_groups(&wanted.name, &request, &new_groups)
+                    .await;
                 match (response, found) {
                     (Ok(response), found) => {
                         if found.is_some_and(|found| found.stream.owner.is_none()) {
@@ -422,6 +430,9 @@ async fn confirmed_by_list(
     if !plan::is_up_to_date(wanted, &held) || held.incarnation != incarnation || held.is_growing() {
         return None;
     }
+    if !groups::are_up_to_date(stream, &held) {
+        return None;
+    }
     let outcome = ready(stream, wanted, held, None, broker);
     // The list may be older than the status, so it must never change the status.
     (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
@@ -443,15 +454,22 @@ fn may_have_moved(error: &BrokerApiError) -> bool {
     }
 }
 
-/// The outcome for a stream that matches its spec in all but perhaps its shards, after an attempt to add those.
+/// The outcome for a stream that matches its spec in all but perhaps its shards, after an attempt to add those and its groups.
 async fn grown(
     stream: &FelixStream,
     wanted: &ValidatedStream,
     mut held: StreamResponse,
     broker: &SharedBroker,
 ) -> Result<Outcome, BrokerApiError> {
+    let refusal = groups::declare(stream, wanted, &mut held, broker).await?;
     let shortfall = growth::grow(stream, wanted, &mut held, broker).await?;
-    Ok(ready(stream, wanted, held.stream, shortfall, broker))
+    let mut outcome = ready(stream, wanted, held.stream, shortfall, broker);
+    if let Outcome::Ready { bad_group, .. } = &mut outcome
+        && refusal.is_some()
+    {
+        *bad_group = refusal;
+    }
+    Ok(outcome)
 }
 
 /// The outcome for a stream that is served. It warns if the rings do not fit into a broker's memory.
@@ -484,6 +502,7 @@ fn ready(
     Outcome::Ready {
         name: wanted.name.clone(),
         bad_rule: rules::unknown_issuer(stream, &broker.authentication),
+        bad_group: groups::dead_letter_finding(&held),
         unchecked: rules::unchecked(stream, &held),
         unlimited_history: logs::unlimited_history(&held),
         waiting: logs::waiting(stream, &held),

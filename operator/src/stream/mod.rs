@@ -5,6 +5,7 @@ mod adoption;
 mod controller;
 mod creation;
 mod deletion;
+mod groups;
 mod growth;
 mod logs;
 mod lookup;

@@ -60,6 +60,8 @@ pub(crate) enum Outcome {
         waiting: Option<String>,
         /// Which rule names an issuer that the cluster lacks, if one does.
         bad_rule: Option<String>,
+        /// The condition Ready, if its groups do not work as the spec says.
+        bad_group: Option<Finding>,
         /// A warning if the spec has access rules that the broker does not enforce.
         unchecked: Option<Finding>,
         /// A warning if it is compacted, but keeps all replaced values.
@@ -109,6 +111,9 @@ impl Outcome {
             Self::Ready {
                 shortfall: Some(Shortfall::InProgress),
                 ..
+            }
+            | Self::Ready {
+                bad_group: Some(_), ..
             } => resync.min(NOT_YET),
             Self::Ready { waiting: Some(_), .. }
             | Self::Ready {
@@ -150,6 +155,10 @@ impl Outcome {
                 shards,
                 ..
             } => shortfall.finding(stream, *shards),
+            Self::Ready {
+                bad_group: Some(finding),
+                ..
+            } => finding.clone(),
             Self::Ready { name, .. } => {
                 Finding::yes("Ready", Reason::Serving, format!("clients can use stream {name}"))
             }
@@ -338,6 +347,7 @@ mod tests {
             shortfall: None,
             too_much: None,
             bad_rule: None,
+            bad_group: None,
             unchecked: None,
             unlimited_history: None,
             waiting: None,

@@ -5,6 +5,7 @@ mod class;
 mod compaction;
 mod compression;
 mod durable;
+mod groups;
 mod growth;
 mod ids;
 mod limits;
@@ -72,6 +73,10 @@ impl Held {
             held.get_mut(name).unwrap()["owner"] = Value::Null;
             return (200, json!({ "catalogueVersion": 2 }));
         }
+        if let Some(name) = name.as_ref().and_then(|name| name.strip_suffix("/groups")) {
+            held.get_mut(name).unwrap()["groups"] = groups::stored(&asked.body["groups"]);
+            return (200, json!({ "catalogueVersion": 2, "stream": held[name] }));
+        }
         match (asked.method, name) {
             ("GET", None) if asked.path == "/api/v1/broker" => (200, broker_info(&json!("none"))),
             ("GET", None) => (
@@ -98,8 +103,10 @@ impl Held {
             }
             ("PUT", Some(name)) => {
                 let name = name.split('?').next().unwrap().to_owned();
+                let kept = held.get(&name).and_then(|held| held.get("groups").cloned());
                 let stream = json!({
                     "name": name, "incarnation": format!("life of {name}"),
+                    "groups": kept.unwrap_or_else(|| groups::stored(&asked.body["groups"])),
                     "owner": asked.body["owner"], "spec": asked.body["spec"],
                 });
                 held.insert(name, stream.clone());

@@ -243,6 +243,7 @@ impl<S: Source> Streams<'_, S> {
                     .then(|| stream.topic_settings.clone()),
                 topic_replicas: stream.topic_replicas,
                 growths: stream.growths.clone(),
+                group_settings: group_settings(stream),
                 ..Entry::default()
             },
             previous,
@@ -403,6 +404,15 @@ impl<'a> StreamBackup<'a> {
         entry::hold_back_positions(&mut entry, self.previous, is_complete);
         Some(entry)
     }
+}
+
+/// A warning is about this cluster at this moment.
+fn group_settings(stream: &Stream<Value>) -> BTreeMap<String, felix_admin::StoredGroup> {
+    let mut groups = stream.groups.clone();
+    for group in groups.values_mut() {
+        group.warning = None;
+    }
+    groups
 }
 
 fn find<'a>(entries: &'a [Entry], incarnation: &str) -> Option<&'a Entry> {

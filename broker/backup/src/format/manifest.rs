@@ -88,6 +88,9 @@ pub(crate) struct Entry {
     /// Which namespaces have the names of these groups and subscriptions.
     #[serde(default, skip_serializing_if = "GroupNames::is_empty")]
     pub(crate) group_names: GroupNames,
+    /// The settings that the stream stores for its groups.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) group_settings: BTreeMap<String, felix_admin::StoredGroup>,
     /// Set if the positions of the groups do not say which jobs are unfinished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) job_list: Option<ListReference>,

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, ChangeError, StreamEntry};
-use crate::{GroupSettings, GroupSpec};
+use super::{Catalogue, ChangeError, StreamEntry, teams::prefix_of};
+use crate::{GroupChanges, GroupSettings, GroupSpec, SpecError, group_spec::KAFKA_NO_LIMIT};
 
 /// The most groups of a stream that have settings. A shard has room for as many groups.
-pub const MAX_GROUPS_OF_STREAM: usize = 100;
+const MAX_GROUPS_OF_STREAM: usize = 100;
 /// The most in the cluster. The document is rewritten as a whole on each change.
 const MAX_GROUPS: usize = 10_000;
 /// The most on the streams of one team, so that no team keeps the others from having any.
@@ -61,6 +61,24 @@ pub enum SettingsRefusal {
         /// What the group is.
         is_ordered: bool,
     },
+    /// A group that is to be created is declared with other values.
+    #[error("group {group} is declared with {present}; update it instead")]
+    Differs {
+        /// The group's name.
+        group: String,
+        /// Its settings in words.
+        present: String,
+    },
+    /// Kafka's settings would give a declared group a limit without a dead-letter stream.
+    #[error(
+        "group {group} of stream {stream} is declared without a dead-letter stream, so a limit would drop its jobs; set errors.deadletterqueue.topic.name too"
+    )]
+    WouldDrop {
+        /// The stream's name.
+        stream: String,
+        /// The group's name.
+        group: String,
+    },
     /// A limit is reached.
     #[error("at most {0} groups of {1} can have settings; delete groups that are not needed")]
     TooMany(usize, &'static str),
@@ -84,18 +102,19 @@ impl StreamEntry {
         self.groups.iter().filter(|(_, group)| group.is_declared())
     }
 
-    /// Refuses a group that the stream's owner declares.
-    ///
-    /// # Errors
-    /// [`SettingsRefusal::Owned`].
-    pub fn check_group_is_unowned(&self, group: &str) -> Result<(), SettingsRefusal> {
-        match (self.groups.get(group), &self.owner) {
-            (Some(entry), Some(owner)) if entry.source == GroupSource::Owner => Err(SettingsRefusal::Owned {
+    /// The stream's owner, if that declares the group.
+    pub fn owner_of_group(&self, group: &str) -> Option<&str> {
+        let is_owned = self.groups.get(group)?.source == GroupSource::Owner;
+        self.owner.as_deref().filter(|_| is_owned)
+    }
+
+    fn check_group_is_unowned(&self, group: &str) -> Result<(), SettingsRefusal> {
+        self.owner_of_group(group).map_or(Ok(()), |owner| {
+            Err(SettingsRefusal::Owned {
                 group: group.to_owned(),
-                owner: owner.clone(),
-            }),
-            _ => Ok(()),
-        }
+                owner: owner.to_owned(),
+            })
+        })
     }
 
     /// The groups of a stream without an owner stay declared, and commands may change them.
@@ -122,11 +141,111 @@ impl Catalogue {
             .unwrap_or_default()
     }
 
-    /// Declares a group by a command, or replaces its settings. The caller has checked its name and its dead-letter stream.
+    /// Whether a FelixStream or a command has declared the group.
+    pub fn is_group_declared(&self, stream: &str, group: &str) -> bool {
+        self.group(stream, group).is_some_and(GroupEntry::is_declared)
+    }
+
+    /// Declares a group by a command, and returns its settings. What `changes` leaves out stays as it holds, so that running workers are
+    /// not refused. A group that is declared already changes only with `may_change`. The caller has checked the names of the group and
+    /// of its dead-letter stream.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
-    pub fn declare_group(
+    pub fn change_group(
+        &mut self,
+        stream: &str,
+        group: &str,
+        changes: &GroupChanges,
+        may_change: bool,
+        now_ns: u64,
+    ) -> Result<GroupSpec, ChangeError> {
+        let held = self.group_settings(stream, group);
+        let present = match self.group(stream, group) {
+            Some(entry) => entry.spec.clone(),
+            None => GroupSpec {
+                max_attempts: held.max_attempts,
+                dead_letters: held.dead_letters.clone(),
+                ..GroupSpec::default()
+            },
+        };
+        if held.is_declared && !changes.would_change(&present) {
+            return Ok(present);
+        }
+        let spec = changes.applied_to(&present);
+        if held.is_declared && !may_change && spec.ordered == present.ordered {
+            self.streams[stream].check_group_is_unowned(group)?;
+            let (first, max) = (held.backoff_first_ms, held.backoff_max_ms);
+            let refusal = SettingsRefusal::Differs {
+                group: group.to_owned(),
+                present: format!("{}, and a backoff of {first} to {max} ms", held.failure_policy()),
+            };
+            return Err(refusal.into());
+        }
+        self.declare_group(stream, group, spec.clone(), now_ns)?;
+        Ok(spec)
+    }
+
+    /// Applies a change of Kafka's settings to a group that has an entry. An undeclared group stays so.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn change_stored_group(
+        &mut self,
+        stream: &str,
+        group: &str,
+        changes: &GroupChanges,
+    ) -> Result<(), ChangeError> {
+        let entry = self.group(stream, group);
+        let Some(entry) = entry.filter(|entry| changes.would_change(&entry.spec)).cloned() else {
+            return Ok(());
+        };
+        let mut spec = changes.applied_to(&entry.spec);
+        if spec.dead_letters.is_none() {
+            spec.max_attempts.take_if(|limit| *limit == KAFKA_NO_LIMIT);
+        }
+        if spec == entry.spec {
+            return Ok(());
+        }
+        self.streams[stream].check_group_is_unowned(group)?;
+        match (entry.is_declared(), &spec.dead_letters) {
+            (true, None) if spec.max_attempts.is_some() => {
+                Err(ChangeError::Group(SettingsRefusal::WouldDrop {
+                    stream: stream.to_owned(),
+                    group: group.to_owned(),
+                }))
+            }
+            (true, _) => self.declare_group(stream, group, spec, entry.since_ns),
+            (false, Some(_)) => self.store_member_settings(stream, group, spec, entry.since_ns),
+            (false, None) => self.remove_group_settings(stream, group).map(drop),
+        }
+    }
+
+    /// Gives a stream that is being restored the entries of its backup. It has no owner, so commands may change them.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn restore_groups(
+        &mut self,
+        name: &str,
+        incarnation: &str,
+        groups: &BTreeMap<String, GroupEntry>,
+    ) -> Result<(), ChangeError> {
+        self.restore(name, incarnation)?;
+        self.check_groups_are_stored()?;
+        if groups.len() > MAX_GROUPS_OF_STREAM {
+            return Err(SettingsRefusal::TooMany(MAX_GROUPS_OF_STREAM, "a stream").into());
+        }
+        groups.values().try_for_each(|group| group.spec.check())?;
+        if let Some(restore) = self.restores.get_mut(name) {
+            restore.stream.groups.clone_from(groups);
+            restore.stream.release_groups();
+        }
+        self.version += 1;
+        Ok(())
+    }
+
+    fn declare_group(
         &mut self,
         stream: &str,
         group: &str,
@@ -159,6 +278,7 @@ impl Catalogue {
         let mut groups = entry.groups.clone();
         groups.retain(|name, group| group.source != GroupSource::Owner || specs.contains_key(name));
         for (name, spec) in specs {
+            self.check_team_has_dead_letters(entry, spec)?;
             insert(&mut groups, name, spec.clone(), GroupSource::Owner, now_ns)?;
         }
         self.put_groups(stream, groups)
@@ -222,13 +342,32 @@ impl Catalogue {
         Ok(())
     }
 
+    /// The broker writes dead letters without a client's rights, so a team may name only what it could create and publish to itself.
+    fn check_team_has_dead_letters(&self, stream: &StreamEntry, group: &GroupSpec) -> Result<(), SpecError> {
+        let (Some(team), Some(letters)) = (&stream.spec.team, &group.dead_letters) else {
+            return Ok(());
+        };
+        let found = self.stream_or_restore(letters);
+        if prefix_of(letters) == Some(team) && found.is_none_or(|found| found.spec.team == stream.spec.team) {
+            return Ok(());
+        }
+        let message =
+            format!("{letters} is no stream of the team {team}; name one that begins with `{team}.`");
+        Err(SpecError::new("deadLetters", message))
+    }
+
+    fn check_groups_are_stored(&self) -> Result<(), ChangeError> {
+        if self.is_finalized() {
+            return Ok(());
+        }
+        Err(ChangeError::NotFinalized {
+            field: "storing the settings of a group",
+        })
+    }
+
     /// Whether `stream` may have settings for `count` groups.
     fn check_room_for_groups(&self, stream: &StreamEntry, count: usize) -> Result<(), ChangeError> {
-        if !self.is_finalized() {
-            return Err(ChangeError::NotFinalized {
-                field: "storing the settings of a group",
-            });
-        }
+        self.check_groups_are_stored()?;
         let added = count.saturating_sub(stream.groups.len());
         let mut in_cluster = added;
         let mut in_team = added;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use felix_admin::{Client, Error, StreamClass, paths};
 use serde_json::{Value, json};
 
-use super::{get, get_of_stream, group_waits, is_empty, not_a_broker};
+use super::{get, get_of_stream, group_settings, group_waits, is_empty, not_a_broker};
 use crate::{
     command::{DeleteGroup, Options, Origin, ReserveName, ResetGroup},
     connection::Connection,
@@ -33,7 +33,7 @@ pub(crate) async fn list(stream: &str, connection: &Connection, options: Options
     let printed = if options.json {
         groups.iter().map(escape::json_line).collect()
     } else {
-        table::render(&HEADINGS, rows(&api, stream, groups).await?.into_iter())
+        render(&HEADINGS, rows(&api, stream, groups).await?)
     };
     output::write(printed).await.map(drop)
 }
@@ -76,7 +76,7 @@ pub(crate) async fn list_all(connection: &Connection, mut options: Options) -> R
     let printed = if options.json {
         json_lines
     } else {
-        table::render(&[&["STREAM"], &HEADINGS[..]].concat(), all_rows.into_iter())
+        render(&[&["STREAM"], &HEADINGS[..]].concat(), all_rows)
     };
     output::write(printed).await?;
     if unavailable.is_empty() {
@@ -86,6 +86,21 @@ pub(crate) async fn list_all(connection: &Connection, mut options: Options) -> R
         "the list lacks the groups of these streams, which are unavailable: {}",
         unavailable.join(", ")
     )))
+}
+
+/// The last cell of each row has the group's settings. That column is left out unless some group has any.
+fn render(headings: &[&str], mut rows: Vec<Vec<String>>) -> String {
+    let mut headings = headings.to_vec();
+    if rows
+        .iter()
+        .any(|row| row.last().is_some_and(|cell| !cell.is_empty()))
+    {
+        headings.push("SETTINGS");
+    }
+    for row in &mut rows {
+        row.truncate(headings.len());
+    }
+    table::render(&headings, rows.into_iter())
 }
 
 async fn rows(api: &Client, stream: &str, groups: &[Value]) -> Result<Vec<Vec<String>>, Failure> {
@@ -113,6 +128,7 @@ async fn rows(api: &Client, stream: &str, groups: &[Value]) -> Result<Vec<Vec<St
             cell(&group["unacknowledged"]),
             cell(&group["highestAttempt"]),
             cell(&group["postponed"]),
+            group_settings::of_listed(group),
         ]
     };
     Ok(groups.iter().map(row).collect())
@@ -125,20 +141,18 @@ pub(crate) async fn reset(
 ) -> Result<(), Failure> {
     let ResetGroup { stream, name, to, .. } = flags;
     let request = felix_admin::ResetGroup {
-        to: match to {
-            Origin::Latest => "latest".to_owned(),
-            Origin::Earliest => "earliest".to_owned(),
-            Origin::Time(time) => time.to_string(),
-            Origin::Offset(offset) => offset.to_string(),
-        },
+        to: to.map(Origin::in_request),
+        offsets: flags.offsets.clone().map(|offsets| offsets.0).unwrap_or_default(),
     };
     let api = connection.admin(options)?;
     fetch(&api, stream, options).await?;
     let reset = api.reset_group(stream, name, &request).await;
     reset.map_err(|error| explain(error, stream, name))?;
-    let json = json!({ "stream": stream, "name": name, "to": request.to });
+    let mut json = json!(request);
+    json["stream"] = json!(stream);
+    json["name"] = json!(name);
     output::result(
-        &format!("group {name} of {stream} reset to {to}"),
+        &format!("group {name} of {stream} reset to {}", flags.target()),
         &json,
         options.json,
     )

@@ -155,6 +155,10 @@ enum GroupChange {
     },
     /// List the unfinished jobs of a group, oldest first, or search them by key
     Show(ShowGroup),
+    /// Declare a group with its settings. It then exists before its first worker. An existing group keeps its position
+    Create(super::CreateGroup),
+    /// Change settings of a group, which is declared from then on. Those that you do not give stay as they are
+    Update(super::UpdateGroup),
     /// Move a group to another position in its stream. Stop its members first
     Reset(ResetGroup),
     /// Deliver a group's dead letters to it again. Other groups do not get them
@@ -248,6 +252,12 @@ impl CommandLine {
                     Command::Groups(stream)
                 }
                 (None, Some(GroupChange::Show(flags))) => Command::ShowGroup(flags),
+                (None, Some(GroupChange::Create(flags))) => {
+                    Command::DeclareGroup(super::DeclareGroup::Create(flags))
+                }
+                (None, Some(GroupChange::Update(flags))) => {
+                    Command::DeclareGroup(super::DeclareGroup::Update(flags))
+                }
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
                 (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),
                 (None, Some(GroupChange::Reserve(flags))) => Command::ReserveName(flags),

@@ -92,6 +92,7 @@ impl Identity {
             | Command::ShowGroup(_)
             | Command::AllGroups
             | Command::List(_)
+            | Command::DeclareGroup(_)
             | Command::ResetGroup(_)
             | Command::ReserveName(_)
             | Command::DeleteGroup(_)

@@ -15,6 +15,7 @@ mod completions;
 mod compression;
 mod conditions;
 mod delete_records;
+mod group_settings;
 mod groups;
 mod guides;
 mod hash_password;

@@ -21,7 +21,7 @@ use super::client::Client;
 
 const NOT_MANAGED: &str = "Kafka's clients may not manage topics here; use a FelixStream or `felix streams`, or set kafka_manage_topics (spec.kafka.manageTopics in Kubernetes)";
 
-fn is_open(client: &Client) -> bool {
+pub(super) fn is_open(client: &Client) -> bool {
     client.broker.catalogue().current().mode() == Mode::None
 }
 

@@ -22,7 +22,6 @@ const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
 
 const DEFAULT_LOCK_MS: u32 = 30_000;
 const LOCK_MS: RangeInclusive<u32> = 1000..=3_600_000;
-const DEFAULT_LIMIT: u32 = 5;
 const LIMITS: RangeInclusive<u32> = 2..=1000;
 /// Stands for attempts without an end. Kafka's tools take the limit for a positive `int`, and some write back what they have read.
 const NO_LIMIT: u32 = i32::MAX.unsigned_abs();
@@ -47,8 +46,6 @@ pub struct Settings {
     /// `None` unless it was set.
     reset: Option<Reset>,
     lock_ms: u32,
-    /// `None` unless it was set.
-    limit: Option<u32>,
     /// The stream for dead letters.
     pub dead_letters: Option<StreamName>,
 }
@@ -65,7 +62,6 @@ impl Default for Settings {
         Self {
             reset: None,
             lock_ms: DEFAULT_LOCK_MS,
-            limit: None,
             dead_letters: None,
         }
     }
@@ -103,13 +99,11 @@ impl Settings {
         self.lock_ms.cast_signed()
     }
 
-    /// What the settings mean for a partition.
-    pub fn rules(&self) -> Rules {
-        // Kafka's default would drop the jobs of any short outage, so it applies only where they become dead letters.
-        let default = self.dead_letters.is_some().then_some(DEFAULT_LIMIT);
+    /// What the settings mean for a partition. The catalogue knows which `attempts` hold for the group on its stream.
+    pub fn rules(&self, attempts: Option<u32>) -> Rules {
         Rules {
             lock: Duration::from_millis(self.lock_ms.into()),
-            attempts: self.limit.or(default).filter(|limit| *limit != NO_LIMIT),
+            attempts: attempts.filter(|limit| *limit != NO_LIMIT),
         }
     }
 
@@ -124,8 +118,8 @@ impl Settings {
                 self.reset = Some(parse_reset(value).ok_or(remedy)?);
             }
             LOCK => self.lock_ms = parse_number(value, &LOCK_MS)?,
-            LIMIT if value.parse() == Ok(NO_LIMIT) => self.limit = Some(NO_LIMIT),
-            LIMIT => self.limit = Some(parse_number(value, &LIMITS)?),
+            LIMIT if value.parse() == Ok(NO_LIMIT) => {}
+            LIMIT => parse_number(value, &LIMITS).map(drop)?,
             DEAD_LETTERS if value.is_empty() => self.dead_letters = None,
             DEAD_LETTERS => {
                 self.dead_letters = Some(StreamName::new(value).map_err(|error| error.to_string())?)
@@ -160,9 +154,29 @@ pub fn changed(mut declared: Declared, changes: &Changes) -> Result<Declared, Re
     Ok(declared)
 }
 
-/// All settings for DescribeConfigs, sorted by name.
-pub fn describe(declared: &Declared) -> Vec<Config> {
-    let limit = Settings::read(declared).rules().attempts.unwrap_or(NO_LIMIT);
+/// The limit and the dead-letter stream, as far as these checked changes have them. The inner `None` is the default.
+pub fn failure_changes(changes: &Changes) -> (Option<Option<u32>>, Option<Option<String>>) {
+    let last = |wanted: &str| {
+        let (_, operation) = changes.iter().rfind(|(name, _)| name == wanted)?;
+        let Operation::Set(value) = operation else {
+            return Some(None);
+        };
+        Some(Some(value.trim().to_owned()).filter(|value| !value.is_empty()))
+    };
+    let limit = last(LIMIT).map(|value| value?.parse().ok());
+    (limit, last(DEAD_LETTERS))
+}
+
+/// Replaces what was `declared` by the stored settings of a group, which hold in its place. `start` is `earliest` or `latest`.
+pub fn overrule(declared: &mut Declared, start: Option<&str>, attempts: Option<u32>, topic: Option<&str>) {
+    declared.extend(start.map(|start| (START.to_owned(), start.to_owned())));
+    declared.insert(LIMIT.to_owned(), attempts.unwrap_or(NO_LIMIT).to_string());
+    declared.insert(DEAD_LETTERS.to_owned(), topic.unwrap_or_default().to_owned());
+}
+
+/// All settings for DescribeConfigs, sorted by name. `attempts` hold for the group.
+pub fn describe(declared: &Declared, attempts: Option<u32>) -> Vec<Config> {
+    let limit = attempts.unwrap_or(NO_LIMIT);
     let effective = [
         (START, "latest".to_owned()),
         (LOCK, DEFAULT_LOCK_MS.to_string()),
@@ -236,23 +250,14 @@ mod tests {
     }
 
     #[test]
-    fn attempts_end_only_with_a_limit_or_dead_letters() {
-        let attempts = |settings: Settings| settings.rules().attempts;
-        assert_eq!(attempts(Settings::default()), None);
-        assert_eq!(attempts(with(LIMIT, "5").unwrap()), Some(5));
-        assert_eq!(attempts(with(DEAD_LETTERS, "dead").unwrap()), Some(5));
-        assert_eq!(attempts(with(DEAD_LETTERS, "").unwrap()), None);
-    }
-
-    #[test]
     fn the_described_limit_is_in_effect_and_can_be_written_back() {
-        for (topic, expected) in [("", "2147483647"), ("dead", "5")] {
-            let declared = Declared::from([(DEAD_LETTERS.to_owned(), topic.to_owned())]);
-            let described = describe(&declared);
+        for attempts in [None, Some(5)] {
+            let described = describe(&Declared::new(), attempts);
             let limit = described.iter().find(|config| config.name == LIMIT).unwrap();
-            assert_eq!(limit.value, expected);
-            let written = with(LIMIT, &limit.value).unwrap();
-            assert_eq!(written.rules(), Settings::read(&declared).rules());
+            let changes = vec![(LIMIT.to_owned(), Operation::Set(limit.value.clone()))];
+            let written = Settings::read(&changed(Declared::new(), &changes).unwrap());
+            let (limit, topic) = failure_changes(&changes);
+            assert_eq!((written.rules(limit.unwrap()).attempts, topic), (attempts, None));
         }
     }
 

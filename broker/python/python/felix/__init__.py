@@ -19,6 +19,7 @@ from ._errors import (
     VersionExpiredError,
     WaitTimeoutError,
 )
+from ._groups import GroupSettings
 from ._job import Job
 from ._job_list import JobHolder, JobList, UnfinishedJob
 from ._member import Member
@@ -49,6 +50,7 @@ __all__ = [
     "Gap",
     "GapError",
     "Group",
+    "GroupSettings",
     "Job",
     "JobHolder",
     "JobList",

@@ -1,10 +1,12 @@
 """The blocking client of the admin API."""
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from . import _job_list, _redrive
 from ._base_admin import Attempt, BaseAdmin
 from ._client import Client
+from ._groups import GroupChanges, GroupSettings, GroupStart, NewGroup
 from ._job_list import JobList, JobSearch
 from ._redrive import Redriven, RedriveOptions
 from ._streams import Group, Stream, StreamChanges, StreamSettings
@@ -15,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Admin(BaseAdmin):
-    """Manages streams, and shows their groups. A stream that does not exist raises `FinalError` with the code `NotFound`."""
+    """Manages streams and their groups. A stream that does not exist raises `FinalError` with the code `NotFound`."""
 
     def create_stream(self, name: str, **settings: "Unpack[StreamSettings]") -> Stream:
         """Creates a stream, unless it exists with these settings. The keywords are the fields of `Stream`."""
@@ -59,6 +61,30 @@ class Admin(BaseAdmin):
         """
         query = _job_list.encode(group, search)
         return run(self._call_on(blocking, stream, lambda attempt: attempt.jobs(stream, group, query)))
+
+    def create_group(self, stream: str, name: str, **settings: "Unpack[NewGroup]") -> GroupSettings:
+        """Declares a group, which then exists before its first worker. A group that exists keeps its position.
+
+        It may be called at each start of a program, but raises `FinalError` if the group is declared with other values.
+
+        Args:
+            start: Where a new group begins: "earliest" (the default), "latest", or a time.
+            offsets: Where a new group begins in these shards, such as `{0: 17}`. It begins at `start` in the others.
+            ordered: Gives each shard to one member at a time. It cannot change.
+            dead_letters: The stream that gets a job after its last attempt. Without one, jobs are retried for ever.
+            max_attempts: It needs `dead_letters`, and is then 5 by default.
+            backoff_first: The delay after a job's first failure; 1 second by default.
+            backoff_max: The delay doubles up to this one; 60 seconds by default.
+        """
+        return run(self._declare_group(blocking, stream, name, settings, is_new=True))
+
+    def update_group(self, stream: str, name: str, **changes: "Unpack[GroupChanges]") -> GroupSettings:
+        """Changes the given settings, and keeps all others. `None` restores a default. The group is declared from then on."""
+        return run(self._declare_group(blocking, stream, name, changes, is_new=False))
+
+    def reset_group(self, stream: str, name: str, *, to: GroupStart | None = None, offsets: Mapping[int, int] | None = None) -> None:
+        """Moves a group without members: `to` "earliest", "latest" or a time, or to the `offsets` of some shards."""
+        run(self._reset_group(blocking, stream, name, to, offsets))
 
     def redrive(
         self, stream: str, group: str, *, dead_letters: str, client: Client, **options: "Unpack[RedriveOptions]"

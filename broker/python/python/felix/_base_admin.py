@@ -9,10 +9,11 @@ from time import monotonic
 from typing import TypeVar
 
 from . import _arguments as check
-from . import _job_list, _native, _streams, _turns
+from . import _groups, _job_list, _native, _streams, _turns
 from ._arguments import Seconds
 from ._connection import Connection, log
 from ._errors import FelixError, FinalError, RetryError, UnknownOutcomeError
+from ._groups import GroupSettings
 from ._job_list import JobList
 from ._redrive import Redriven
 from ._streams import Group, Json, Stream
@@ -56,6 +57,20 @@ class Attempt:
 
     async def jobs(self, stream: str, group: str, query: str) -> JobList:
         return _job_list.decode(await self._json(self._native.jobs(stream, group, query)))
+
+    async def declare_group(self, stream: str, name: str, changes: Json, is_new: bool) -> GroupSettings:
+        try:
+            declared = await self._json(self._native.declare_group(stream, name, json.dumps(changes), is_new))
+        except FinalError as error:
+            if error.code in ("NoSuchPath", "MethodNotAllowed"):
+                raise FinalError("this broker stores no settings of groups; upgrade it to 0.8.0 or later", error.code) from None
+            if error.code == "OwnedByAnother":
+                raise
+            raise FinalError(_groups.with_keywords(str(error)), error.code) from None
+        return _groups.settings(declared["settings"])
+
+    async def reset_group(self, stream: str, name: str, to: str | None, offsets: dict[int, int]) -> None:
+        await self._json(self._native.reset_group(stream, name, to, offsets))
 
     async def create(self, name: str, settings: Json) -> Stream:
         # The version is read first, so that a stream which is created after the look at it causes a conflict, and is not changed.
@@ -164,6 +179,19 @@ class BaseAdmin:
         updated = await self._change(wait, name, lambda attempt: attempt.update(name, encoded, discard_records))
         _warn_of_none(encoded, updated)
         return updated
+
+    async def _declare_group(self, wait: Wait, stream: str, name: str, given: Mapping[str, object], *, is_new: bool) -> GroupSettings:
+        _groups.check_name(name)
+        changes = _groups.encode(given, is_new=is_new)
+        return await self._call_on(wait, stream, lambda attempt: attempt.declare_group(stream, name, changes, is_new))
+
+    async def _reset_group(self, wait: Wait, stream: str, name: str, to: object, offsets: object) -> None:
+        _groups.check_name(name)
+        start = None if to is None else _groups.start("to", to)
+        by_shard = {} if offsets is None else _groups.offsets("offsets", offsets)
+        if (start is None) == (not by_shard):
+            raise ValueError("give either to or offsets")
+        await self._call_on(wait, stream, lambda attempt: attempt.reset_group(stream, name, start, by_shard))
 
     async def _redrive(self, wait: Wait, connection: Connection, options: dict[str, object]) -> Redriven:
         brokers = [self._options(address.strip(), self._timeout) for address in self.address.split(",")]

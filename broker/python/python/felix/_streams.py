@@ -9,9 +9,11 @@ from datetime import timedelta
 from typing import Any, Literal, TypeAlias, TypedDict
 
 from . import _arguments as check
+from . import _groups
 from ._arguments import Seconds
 from ._base_client import Policy
 from ._errors import FinalError
+from ._groups import GroupSettings
 
 Json: TypeAlias = dict[str, Any]
 StreamClass: TypeAlias = Literal["memory", "durable", "quorum"]
@@ -127,6 +129,8 @@ class Group:
     """The records that wait for the time to which they were postponed. The other numbers leave them out."""
     stuck_keys: tuple[StuckKey, ...] = ()
     """At most one for each shard."""
+    settings: GroupSettings | None = None
+    """None for responders and for Kafka's consumer groups."""
 
 
 def _one_of(*allowed: str) -> Callable[[str, object], object]:
@@ -341,4 +345,5 @@ def group(found: Json) -> Group:
         highest_attempt=found["highestAttempt"],
         postponed=found.get("postponed", 0),
         stuck_keys=tuple(map(_stuck_key, found.get("stuckKeys", ()))),
+        settings=_groups.settings(found["settings"]) if "settings" in found else None,
     )

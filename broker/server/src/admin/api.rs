@@ -7,6 +7,7 @@ mod body;
 mod broker;
 mod cluster;
 mod error;
+mod group_settings;
 mod groups;
 mod jobs;
 mod limits;
@@ -102,8 +103,20 @@ pub(crate) fn router(
             "/api/v1/streams/{name}/subscriptions/{subscription}",
             delete(subscriptions::delete),
         )
-        .route("/api/v1/streams/{name}/groups", get(groups::list))
-        .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
+        .route(
+            "/api/v1/streams/{name}/groups",
+            get(groups::list).put(group_settings::put_of_owner),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}",
+            put(group_settings::create)
+                .patch(group_settings::update)
+                .delete(groups::delete),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/settings",
+            delete(group_settings::remove),
+        )
         .route("/api/v1/streams/{name}/groups/{group}/jobs", get(jobs::list))
         .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
         .route(
@@ -170,6 +183,10 @@ fn restore_routes() -> Router<Api> {
         .route(
             "/api/v1/restores/{name}/group-names",
             put(restores::put_group_names).layer(DefaultBodyLimit::max(restores::MAX_NAMES_BYTES)),
+        )
+        .route(
+            "/api/v1/restores/{name}/group-settings",
+            put(group_settings::restore),
         )
         .route(
             "/api/v1/restores/{name}/share-groups/{group}",

@@ -3,6 +3,7 @@
 mod spec;
 
 use std::{
+    collections::BTreeMap,
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -187,6 +188,7 @@ impl EmbeddedBroker {
                 expected_revision: None,
                 omitted: Omitted::NOTHING,
                 discards_records: false,
+                groups: &BTreeMap::new(),
             },
         };
         let put = StreamManager::new(&self.server.broker().context).put(new);

@@ -406,11 +406,8 @@ async fn no_reader_reaches_the_share_group_of_another_team() {
 
     let read_only = json!({"class": "durable", "team": "shop", "access": [rule("shop/*", &["subscribe"])]});
     put_spec(&broker, "shop.private", read_only).await;
-    configure(&mut owner.kafka, "shop.workers", &[dead_letters("shop.private")])
-        .await
-        .unwrap();
-    let mut new = ShareConsumer::new(owner.kafka, "shop.workers", "second").await;
-    assert_eq!(new.join().await, Err(ResponseError::TopicAuthorizationFailed));
+    let named = configure(&mut owner.kafka, "shop.workers", &[dead_letters("shop.private")]).await;
+    assert_eq!(named, Err(ResponseError::TopicAuthorizationFailed));
 }
 
 #[tokio::test]

@@ -48,6 +48,7 @@ pub const NODE_TASKS: &[(&str, Task)] = &[
     ("caches",             |node| expire_caches(node).boxed()),
     // Groups and named subscriptions
     ("groups",             |node| tick_groups(node).boxed()),
+    ("declared groups",    |node| groups::declared::run(&node.context).boxed()),
     ("group names",        |node| group_names::record_running_consumers(&node.context).boxed()),
     ("control state",      |node| write_control_state(node).boxed()),
     ("backlogs",           |node| groups::backlog::run(&node.context).boxed()),

@@ -123,7 +123,7 @@ fn refusal(error: CatalogueError) -> RequestError {
 }
 
 /// Finds the stream `letters`, if it may take the dead letters of `jobs`. The error is `UnknownStream` or `PolicyNotAllowed`.
-pub(crate) fn check_dead_letter_stream(
+pub fn check_dead_letter_stream(
     context: &BrokerContext,
     jobs: &Stream,
     letters: &str,

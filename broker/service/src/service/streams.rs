@@ -7,13 +7,14 @@ mod max_bytes;
 mod readiness;
 
 use std::{
+    collections::BTreeMap,
     hash::{DefaultHasher, Hasher},
     sync::Arc,
 };
 
 use felix_catalogue::{
-    BeginRestore, Catalogue, ChangeError, GrowthRefusal, Omitted, PutOutcome, PutStream, SpecError,
-    StreamClass, StreamEntry, StreamSpec, TopicExtras,
+    BeginRestore, Catalogue, ChangeError, GroupSpec, GrowthRefusal, Omitted, PutOutcome, PutStream,
+    SpecError, StreamClass, StreamEntry, StreamSpec, TopicExtras,
 };
 
 use crate::{
@@ -50,6 +51,8 @@ pub enum PutMode<'a> {
         omitted: Omitted<'a>,
         /// A memory stream may grow, which discards its records.
         discards_records: bool,
+        /// The groups that the owner declares if the stream is new.
+        groups: &'a BTreeMap<String, GroupSpec>,
     },
     /// A stream that exists takes only the number of shards from the spec.
     Grow,
@@ -296,12 +299,21 @@ fn apply<'a>(
 ) -> Result<PutOutcome, ChangeError> {
     match mode {
         PutMode::CreateOrChange {
-            expected_revision, ..
+            expected_revision,
+            groups,
+            ..
         } => {
             if expected_revision.is_some_and(|expected| expected == revision(next, put.name)) {
                 put.expected_version = None;
             }
-            next.put_stream_avoiding(put, away)
+            let PutStream {
+                name, owner, now_ms, ..
+            } = put;
+            let outcome = next.put_stream_avoiding(put, away)?;
+            if outcome == PutOutcome::Created {
+                next.declare_groups_of_owner(name, owner, groups, now_ms * 1_000_000)?;
+            }
+            Ok(outcome)
         }
         PutMode::Grow => {
             let entry = next.streams().get(put.name).ok_or(ChangeError::NotFound)?;

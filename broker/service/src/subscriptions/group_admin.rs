@@ -139,6 +139,7 @@ fn describe(shard: usize, report: &GroupReport, stopped: Option<StopReason>) -> 
         })),
         users: listed_users(report.users),
         share_settings: BTreeMap::new(),
+        settings: None,
         shards: vec![GroupShard {
             shard,
             position: report.position.0,

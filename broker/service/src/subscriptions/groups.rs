@@ -4,6 +4,7 @@
 
 pub(crate) mod ancestors;
 pub(crate) mod backlog;
+pub(crate) mod declared;
 pub(crate) mod hosted;
 pub(crate) mod lookup;
 pub(crate) mod peek;
@@ -276,6 +277,11 @@ async fn decide(
         window: window.transpose()?,
         start: Some(request.subscribe.start),
     };
+    // Whoever comes first creates a declared group as it is declared.
+    if let Some((kind, start)) = declared::kind_and_start(context, stream, &request.group) {
+        wanted.kind = kind;
+        wanted.start = Some(start);
+    }
     let first = lookup::in_shard(context, stream, ShardId(0), &request.group).await?;
     if first.lookup.group.is_some() || request.generation != Generation::NEW || !first.has_losses {
         let mut config = first.lookup.resolve(wanted).map_err(GroupError::from)?;

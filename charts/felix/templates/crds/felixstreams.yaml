@@ -190,6 +190,80 @@ spec:
                   rule: self == 'forever' || self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                 - message: 'deletionRetention: use at least 1s and at most 36500d (100 years), or leave it out to keep deletions for ever'
                   rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 1 && s <= 3153600000)'
+              groups:
+                description: |-
+                  Consumer groups that exist before their first worker, with the settings that hold for all their workers. Removing one from
+                  this list removes only its settings, and keeps the group with its jobs.
+                items:
+                  description: A consumer group with its settings.
+                  properties:
+                    backoff:
+                      description: How long a failed job waits for its next attempt.
+                      properties:
+                        first:
+                          description: The delay after the first failure, from 100ms to 24h. 1s by default.
+                          maxLength: 20
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'backoff: write a delay from 100ms to 24h, such as 500ms, 30s or 1h30m'
+                            rule: self != '' && self.matches('^([0-9]{1,8}ms|([0-9]{1,2}h)?([0-9]{1,4}m)?([0-9]{1,5}s)?)$') && duration(self) >= duration('100ms') && duration(self) <= duration('24h')
+                        max:
+                          description: The delay doubles with each failure, up to this one. 1m by default.
+                          maxLength: 20
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'backoff: write a delay from 100ms to 24h, such as 500ms, 30s or 1h30m'
+                            rule: self != '' && self.matches('^([0-9]{1,8}ms|([0-9]{1,2}h)?([0-9]{1,4}m)?([0-9]{1,5}s)?)$') && duration(self) >= duration('100ms') && duration(self) <= duration('24h')
+                      type: object
+                    deadLetters:
+                      description: |-
+                        The stream that gets a job after its last attempt, by the name that clients use. A team can name only its own streams, such
+                        as NAMESPACE.NAME. Without it, jobs are retried for ever.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'deadLetters: write the name of a stream, with ASCII letters, digits, ''_'', ''.'' and ''-'''
+                        rule: self.matches('^[A-Za-z0-9._-]+$')
+                    maxAttempts:
+                      description: How often a job is attempted before it becomes a dead letter. It needs deadLetters, and is then 5 by default.
+                      format: int32
+                      minimum: 1.0
+                      type: integer
+                    name:
+                      description: 'Name of the group: up to 63 letters, digits, `_`, `.` and `-`.'
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'name: use ASCII letters, digits, ''_'', ''.'' and ''-'', and begin and end with a letter or a digit'
+                        rule: self.matches('^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$')
+                    ordered:
+                      description: |-
+                        Whether each shard is given to one member at a time, which keeps the order of each key. false by default. It cannot change
+                        while the group exists.
+                      type: boolean
+                    start:
+                      description: |-
+                        Where a new group begins. earliest (the default): at the oldest record. latest: at the first record after its declaration. A
+                        group that exists keeps its position.
+                      enum:
+                      - earliest
+                      - latest
+                      type: string
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'maxAttempts would drop jobs after their last attempt: name a stream in deadLetters, or leave it out to retry for ever'
+                    rule: '!has(self.maxAttempts) || has(self.deadLetters)'
+                maxItems: 100
+                type: array
+                x-kubernetes-validations:
+                - message: 'groups: list each name only once'
+                  rule: self.all(g, self.exists_one(h, h.name == g.name))
               maxBytes:
                 description: |-
                   Size of its log at which each shard of a durable or quorum stream refuses records, for example 10Gi. It deletes nothing. A

@@ -147,3 +147,85 @@ fn ended_groups_make_room_for_the_settings_of_others() {
         ["0", "7", "99"]
     );
 }
+
+fn attempts(limit: u32) -> GroupChanges {
+    GroupChanges {
+        max_attempts: Some(Some(limit)),
+        ..GroupChanges::default()
+    }
+}
+
+#[test]
+fn a_command_keeps_what_holds_for_a_group_and_a_creation_changes_no_declaration() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    catalogue
+        .store_member_settings("orders", "payers", letters("dead"), 1)
+        .unwrap();
+    catalogue
+        .change_group("orders", "payers", &attempts(3), false, 2)
+        .unwrap();
+    assert_eq!(letters_of_payers(&catalogue).unwrap(), "dead");
+    catalogue
+        .change_group("orders", "payers", &attempts(3), false, 3)
+        .unwrap();
+    let refused = catalogue.change_group("orders", "payers", &attempts(4), false, 4);
+    assert!(refused.unwrap_err().to_string().contains("maxAttempts 3"));
+    let without = GroupChanges {
+        dead_letters: Some(None),
+        ..GroupChanges::default()
+    };
+    let spec = catalogue.change_group("orders", "payers", &without, true, 5);
+    assert_eq!(spec, Ok(GroupSpec::default()));
+}
+
+#[test]
+fn kafkas_settings_neither_drop_the_jobs_of_a_declared_group_nor_overrule_its_owner() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    let specs = BTreeMap::from([("payers".to_owned(), letters("dead"))]);
+    catalogue
+        .declare_groups_of_owner("orders", OWNER, &specs, 1)
+        .unwrap();
+    catalogue
+        .change_stored_group("orders", "payers", &attempts(5))
+        .unwrap();
+    catalogue
+        .change_stored_group("orders", "payers", &attempts(3))
+        .unwrap_err();
+
+    catalogue
+        .declare_group("orders", "auditors", GroupSpec::default(), 1)
+        .unwrap();
+    catalogue
+        .change_stored_group("orders", "auditors", &attempts(KAFKA_NO_LIMIT))
+        .unwrap();
+    catalogue
+        .change_stored_group("orders", "auditors", &attempts(3))
+        .unwrap_err();
+
+    catalogue
+        .store_member_settings("orders", "packers", letters("dead"), 1)
+        .unwrap();
+    catalogue
+        .change_stored_group("orders", "packers", &attempts(3))
+        .unwrap();
+    let held = catalogue.group_settings("orders", "packers");
+    assert_eq!((held.max_attempts, held.is_declared), (Some(3), false));
+}
+
+#[test]
+fn the_groups_of_a_team_name_only_its_own_streams() {
+    let mut catalogue = with_orders(Release::CURRENT);
+    let of_cluster = catalogue.streams["orders"].clone();
+    catalogue.streams.insert("shop.audit".to_owned(), of_cluster);
+    catalogue.streams.get_mut("orders").unwrap().spec.team = Some("shop".to_owned());
+    for (stream, is_allowed) in [
+        ("shop.dead", true),
+        ("bank.dead", false),
+        ("shop", false),
+        ("shop.audit", false),
+    ] {
+        let specs = BTreeMap::from([("payers".to_owned(), letters(stream))]);
+        let declared = catalogue.declare_groups_of_owner("orders", OWNER, &specs, 1);
+        assert_eq!(declared.is_ok(), is_allowed, "{stream}");
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! Its names are reserved in the grammar of stream names, so no client can publish to it, read it, or create it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use felix_broker_service::{
     BrokerContext, RequestError,
@@ -98,6 +98,7 @@ pub(super) async fn fit_retention(context: &BrokerContext, table_bytes: u64) {
         expected_revision: None,
         omitted: Omitted::NOTHING,
         discards_records: false,
+        groups: &BTreeMap::new(),
     };
     let larger = NewStream {
         name,

@@ -60,7 +60,6 @@ pub(super) async fn apply(
 ) -> BTreeMap<Key, Result<(), Refusal>> {
     let session = &mut *in_use.session;
     let now = client.broker.session_time();
-    let rules = settings.rules();
     let mut outcomes = BTreeMap::new();
     let mut decided = Vec::new();
     for (&key, batches) in partitions.iter().filter(|(_, batches)| !batches.is_empty()) {
@@ -68,10 +67,10 @@ pub(super) async fn apply(
             joined
                 .check_right()
                 .map_err(|error| explain(&client.context, error))?;
-            Ok(joined.partition.base())
+            Ok((joined.partition.base(), settings::rules(client, settings, joined)))
         });
         match allowed {
-            Ok(base) => {
+            Ok((base, rules)) => {
                 let settlements =
                     session
                         .locks

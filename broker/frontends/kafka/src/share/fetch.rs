@@ -123,7 +123,7 @@ async fn deliver(
         let Ok(joined) = joined_in(&session.partitions, key) else {
             continue;
         };
-        let rules = settings.rules();
+        let rules = settings::rules(client, settings, joined);
         all.sort_unstable_by_key(|jobs| jobs.offsets.start);
         let mut settlements = Settlements::default();
         let mut converted = Converted::with_capacity(&all);

@@ -1,22 +1,26 @@
 //! The settings of share groups in DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 
-use felix_broker_service::{access::Action, groups::change_share_settings};
+use felix_broker_service::{
+    access::Action,
+    groups::{StoredChanges, change_share_settings},
+};
+use felix_catalogue::{Catalogue, GroupChanges, GroupEntry, GroupSettings, GroupSource, GroupStart};
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{alter_configs::AlteredResource, describe_configs::Config},
     share::{
-        Settings,
+        Rules, Settings,
         settings::{self, Declared},
     },
 };
 use felix_wire::StreamName;
 
-use super::group_name;
+use super::{group_name, session::Joined};
 use crate::{
     client::{Client, stream_name},
     context::KafkaContext,
     groups::rights::are_enforced,
-    topics::{may_manage, pending::try_catch_up, refusal},
+    topics::{is_open, may_manage, pending::try_catch_up, refusal},
 };
 
 const NOT_MANAGED: &str = "Kafka's clients may not change the settings of groups here; set kafka_manage_topics (spec.kafka.manageTopics in Kubernetes)";
@@ -30,15 +34,50 @@ pub(super) fn read(context: &KafkaContext, group_id: &str) -> Settings {
         .unwrap_or_default()
 }
 
+/// What holds in one partition. The group may have other attempts on each stream.
+pub(super) fn rules(client: &Client, settings: &Settings, joined: &Joined) -> Rules {
+    let stream = joined.partition.reader.stream().name();
+    let catalogue = client.broker.catalogue().current();
+    let held = catalogue.group_settings(stream.as_str(), joined.member.group().as_str());
+    settings.rules(held.max_attempts)
+}
+
+/// The groups of this name that have stored settings, ordered by their streams.
+fn stored_groups<'a>(
+    catalogue: &'a Catalogue,
+    group: &'a str,
+) -> impl Iterator<Item = (StreamName, &'a GroupEntry)> {
+    let streams = catalogue.streams().iter();
+    streams.filter_map(move |(name, entry)| {
+        let stored = entry.groups.get(group)?;
+        Some((StreamName::new(name).ok()?, stored))
+    })
+}
+
+/// Kafka has one answer for all streams. So it is that of the first one which stores settings for the group, and which the client sees.
 pub(crate) fn describe_settings(client: &Client, group_id: &str) -> Result<Vec<Config>, ErrorCode> {
     if are_enforced(client) && client.session.group_denial(group_id, None).is_some() {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     let catalogue = client.broker.catalogue().current();
-    let none = Declared::new();
-    Ok(settings::describe(
-        catalogue.share_settings(group_id).unwrap_or(&none),
-    ))
+    let mut declared = catalogue.share_settings(group_id).cloned().unwrap_or_default();
+    let mut stored = stored_groups(&catalogue, group_id);
+    if let Some((_, entry)) = stored.find(|(stream, _)| client.session.may(stream, Action::Metadata)) {
+        let held = entry.settings();
+        let start = match held.start {
+            GroupStart::Earliest if held.is_declared => Some("earliest"),
+            GroupStart::Latest => Some("latest"),
+            GroupStart::Earliest | GroupStart::Time(_) => None,
+        };
+        settings::overrule(
+            &mut declared,
+            start,
+            held.max_attempts,
+            held.dead_letters.as_deref(),
+        );
+    }
+    let attempts = GroupSettings::of_share_group(&declared).max_attempts;
+    Ok(settings::describe(&declared, attempts))
 }
 
 pub(crate) async fn alter_settings(
@@ -88,15 +127,49 @@ async fn alter(
     if let Some(topic) = Settings::read(&decide(Declared::new())?).dead_letters {
         check_dead_letter_topic(client, &topic).await?;
     }
+    try_catch_up(client).await;
+    let changes = failure_changes(api, resource);
+    let streams = &affected_streams(client, group.as_str(), &changes);
+    let stored = StoredChanges { changes, streams };
+    change_share_settings(&client.broker, &group, &stored, validate_only, decide)
+        .await
+        .map_err(refusal)??;
     if validate_only {
         return Ok(());
     }
-    change_share_settings(&client.broker, &group, decide)
-        .await
-        .map_err(refusal)??;
     let who = client.session.owner();
     tracing::info!(%group, client = client.id, identity = who, "the settings of a share group were changed");
     Ok(())
+}
+
+fn failure_changes(api: ApiKey, resource: &AlteredResource) -> GroupChanges {
+    let (mut max_attempts, mut dead_letters) = settings::failure_changes(&resource.changes);
+    // This request replaces all settings.
+    if api == ApiKey::AlterConfigs {
+        max_attempts.get_or_insert(None);
+        dead_letters.get_or_insert(None);
+    }
+    GroupChanges {
+        max_attempts,
+        dead_letters,
+        ..GroupChanges::default()
+    }
+}
+
+/// The streams on which the stored settings of the group follow a change. Those of a FelixStream cannot, but refuse another value to
+/// each client that sees them.
+fn affected_streams(client: &Client, group: &str, changes: &GroupChanges) -> Vec<String> {
+    let catalogue = client.broker.catalogue().current();
+    let mut streams = Vec::new();
+    for (stream, entry) in stored_groups(&catalogue, group) {
+        let is_managed = is_open(client) || client.session.manage_denial(&stream).is_none();
+        let is_owned = entry.source == GroupSource::Owner && client.session.may(&stream, Action::Metadata);
+        // The group may read its own dead letters beside its jobs.
+        if (is_managed || is_owned) && changes.named_stream() != Some(stream.as_str()) {
+            streams.push(stream.to_string());
+        }
+    }
+    streams
 }
 
 /// Refuses a topic in which dead letters could get lost. A client learns nothing about one that it may not see.
@@ -111,6 +184,12 @@ async fn check_dead_letter_topic(client: &Client, topic: &StreamName) -> Result<
             "errors.deadletterqueue.topic.name: {topic} has to be a durable or quorum stream that is not compacted and has no syncInterval; create it first"
         );
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+    }
+    // The broker writes the letters for whoever names their stream.
+    if !client.session.may(topic, Action::Publish) {
+        let message =
+            format!("errors.deadletterqueue.topic.name: naming {topic} needs the right to publish to it");
+        return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message));
     }
     Ok(())
 }

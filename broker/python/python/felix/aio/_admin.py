@@ -1,9 +1,11 @@
 """The client of the admin API for asyncio."""
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from .. import _job_list, _redrive
 from .._base_admin import Attempt, BaseAdmin
+from .._groups import GroupChanges, GroupSettings, GroupStart, NewGroup
 from .._job_list import JobList, JobSearch
 from .._redrive import Redriven, RedriveOptions
 from .._streams import Group, Stream, StreamChanges, StreamSettings
@@ -48,6 +50,20 @@ class Admin(BaseAdmin):
         """The unfinished jobs of a group, as `felix.Admin.jobs` lists them."""
         query = _job_list.encode(group, search)
         return await self._call_on(wait, stream, lambda attempt: attempt.jobs(stream, group, query))
+
+    async def create_group(self, stream: str, name: str, **settings: "Unpack[NewGroup]") -> GroupSettings:
+        """Declares a group, as `felix.Admin.create_group` does."""
+        return await self._declare_group(wait, stream, name, settings, is_new=True)
+
+    async def update_group(self, stream: str, name: str, **changes: "Unpack[GroupChanges]") -> GroupSettings:
+        """Changes the given settings, and keeps all others. `None` restores a default. The group is declared from then on."""
+        return await self._declare_group(wait, stream, name, changes, is_new=False)
+
+    async def reset_group(
+        self, stream: str, name: str, *, to: GroupStart | None = None, offsets: Mapping[int, int] | None = None
+    ) -> None:
+        """Moves a group without members: `to` "earliest", "latest" or a time, or to the `offsets` of some shards."""
+        await self._reset_group(wait, stream, name, to, offsets)
 
     async def redrive(
         self, stream: str, group: str, *, dead_letters: str, client: Client, **options: "Unpack[RedriveOptions]"

@@ -160,7 +160,10 @@ impl From<ControlStateError> for ApiError {
 impl From<RequestError> for ApiError {
     fn from(error: RequestError) -> Self {
         let code = error.refusal.code;
-        if matches!(code, ErrorCode::UpgradeInProgress | ErrorCode::GroupKindMismatch) {
+        if matches!(
+            code,
+            ErrorCode::UpgradeInProgress | ErrorCode::GroupKindMismatch | ErrorCode::TooManyGroups
+        ) {
             return Self::conflict(code.name(), error.message);
         }
         // A shard refuses the reset of a group with this code.
@@ -221,6 +224,8 @@ impl From<ChangeError> for ApiError {
                 let code = match refusal {
                     SettingsRefusal::Owned { .. } => "OwnedByAnother",
                     SettingsRefusal::Order { .. } => "Immutable",
+                    SettingsRefusal::Differs { .. } => "Exists",
+                    SettingsRefusal::WouldDrop { .. } => "Invalid",
                     SettingsRefusal::TooMany(..) => ErrorCode::TooManyGroups.name(),
                 };
                 conflict(code, ErrorKind::DoNotRetry)

@@ -1,25 +1,34 @@
 //! The routes that list, reset, redrive and delete the consumer groups of a stream.
 
+use std::collections::BTreeMap;
+
 use axum::{
     Json,
     extract::{Path, Query, State, rejection::QueryRejection},
     http::StatusCode,
 };
 use felix_admin::{
-    Group, GroupKind, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven, UnfinishedJobs,
+    Group, GroupKind, GroupUsers, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven,
+    UnfinishedJobs,
 };
-use felix_broker_service::routing::requests::ResetTo;
-use felix_catalogue::GroupNames;
+use felix_broker_service::{
+    groups::{GroupPresence, IfExists, Placement, place_group, presence_of_group},
+    routing::requests::ResetTo,
+    streams::Stream,
+};
+use felix_catalogue::{Catalogue, GroupNames};
 use felix_wire::{ErrorCode, Incarnation, ShardId, SubscriptionName};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Api, body::JsonBody, error::ApiError};
+use super::{Api, body::JsonBody, error::ApiError, group_settings::describe_settings};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResetBody {
-    to: String,
+    to: Option<String>,
+    #[serde(default)]
+    offsets: BTreeMap<u32, u64>,
 }
 
 #[derive(Deserialize)]
@@ -48,6 +57,14 @@ pub(super) async fn list(
     let catalogue = api.broker.catalogue().current();
     for group in groups.iter_mut().filter(|group| group.kind == GroupKind::Shared) {
         group.share_settings = catalogue.share_settings(&group.name).cloned().unwrap_or_default();
+    }
+    for group in groups
+        .iter_mut()
+        .filter(|group| group.kind != GroupKind::Responders)
+    {
+        let mut settings = describe_settings(&catalogue, stream.name().as_str(), &group.name);
+        settings.ordered = group.kind == GroupKind::Ordered;
+        group.settings = Some(settings);
     }
     groups.extend(api.coordinator.groups(&stream).await?);
     groups.sort_by(|one, other| one.name.cmp(&other.name));
@@ -83,7 +100,12 @@ pub(super) async fn reset(
     JsonBody(body): JsonBody<ResetBody>,
 ) -> Result<StatusCode, ApiError> {
     let stream = api.live_stream(&stream)?;
-    let to = parse_start(&body.to, api.broker.clock().now().0)
+    let to = match (body.to, body.offsets.is_empty()) {
+        (Some(to), true) => to,
+        (None, false) => return reset_to_offsets(&api, &stream, &name, body.offsets).await,
+        _ => return Err(ApiError::invalid("to", "give either it or offsets".to_owned())),
+    };
+    let to = parse_start(&to, api.broker.clock().now().0)
         .map_err(|message| ApiError::invalid("to", message.to_owned()))?;
     if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
         api.coordinator.reset(&stream, group_id, to).await?;
@@ -93,6 +115,35 @@ pub(super) async fn reset(
         .stream_admin(&stream)
         .reset_group(&parse_name(&name)?, to)
         .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn reset_to_offsets(
+    api: &Api,
+    stream: &Stream,
+    name: &str,
+    offsets: BTreeMap<u32, u64>,
+) -> Result<StatusCode, ApiError> {
+    if name.starts_with(KAFKA_GROUP_PREFIX) {
+        let message =
+            "are not for a consumer group of Kafka's clients; use `kafka-consumer-groups.sh --reset-offsets`";
+        return Err(ApiError::invalid("offsets", message.to_owned()));
+    }
+    let name = parse_name(name)?;
+    if matches!(
+        presence_of_group(&api.broker, stream, &name).await?,
+        GroupPresence::Absent | GroupPresence::NoRoom
+    ) {
+        return Err(ApiError::no_such_group());
+    }
+    let placement = Placement {
+        offsets,
+        start: ResetTo::Earliest,
+        is_ordered: None,
+        users: GroupUsers::Felix,
+        if_exists: IfExists::Reset,
+    };
+    place_group(&api.broker, stream, &name, &placement).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -144,18 +195,33 @@ pub(super) async fn delete(
         return Ok(StatusCode::NO_CONTENT);
     }
     let name = parse_name(&name)?;
-    if !api.node.stream_admin(&stream).delete_group(&name).await? {
+    // The settings go first, or the brokers would create a declared group again.
+    let mut had_settings = false;
+    let stream_name = stream.name().as_str();
+    // An undeclared group can be deleted while the catalogue is unavailable.
+    api.broker.catalogue().catch_up().await.ok();
+    if api
+        .broker
+        .catalogue()
+        .current()
+        .group(stream_name, name.as_str())
+        .is_some()
+    {
+        let remove = |next: &mut Catalogue| next.remove_group_settings(stream_name, name.as_str());
+        (had_settings, _) = api.node.change_catalogue(remove).await?;
+    }
+    if !api.node.stream_admin(&stream).delete_group(&name).await? && !had_settings {
         return Err(ApiError::no_such_group());
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn parse_name(name: &str) -> Result<SubscriptionName, ApiError> {
+pub(super) fn parse_name(name: &str) -> Result<SubscriptionName, ApiError> {
     SubscriptionName::new(name).map_err(|error| ApiError::invalid("group", error.to_string()))
 }
 
 /// `now` is in nanoseconds since 1970.
-fn parse_start(text: &str, now: u64) -> Result<ResetTo, &'static str> {
+pub(super) fn parse_start(text: &str, now: u64) -> Result<ResetTo, &'static str> {
     let text = text.trim();
     match text.to_lowercase().as_str() {
         "earliest" => Ok(ResetTo::Earliest),

@@ -1,5 +1,7 @@
 //! The routes that list, show, create, change, delete and release streams.
 
+use std::collections::BTreeMap;
+
 use axum::{
     Json,
     extract::{Path, Query, State, rejection::QueryRejection},
@@ -16,7 +18,13 @@ use felix_catalogue::{Catalogue, Omitted, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::{Deserialize, Serialize};
 
-use super::{Api, body::BodyAndJson, error::ApiError, teams::describe_resources};
+use super::{
+    Api,
+    body::BodyAndJson,
+    error::ApiError,
+    group_settings::{self, GroupBody},
+    teams::describe_resources,
+};
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
     let catalogue = api.broker.catalogue().current();
@@ -60,6 +68,8 @@ pub(super) struct PutBody {
     catalogue_version: Option<u64>,
     #[serde(default)]
     spec: StreamSpec,
+    #[serde(default)]
+    groups: BTreeMap<String, GroupBody>,
 }
 
 /// The query of a `PUT`.
@@ -83,6 +93,7 @@ pub(super) async fn put(
         let message = "is needed beside revision; give the version that you have read";
         return Err(ApiError::invalid("catalogueVersion", message.to_owned()));
     }
+    let groups = group_settings::parse_specs(&api.broker, body.groups)?;
     let new = NewStream {
         name: name.as_str(),
         owner: &body.owner,
@@ -92,6 +103,7 @@ pub(super) async fn put(
             expected_revision: query.revision.as_deref(),
             omitted: Omitted::in_json(&sent["spec"]),
             discards_records: query.discard_records,
+            groups: &groups,
         },
     };
     let (outcome, catalogue) = StreamManager::new(&api.broker).put(new).await?;
@@ -143,7 +155,7 @@ pub(super) async fn release_owner(
 }
 
 /// `None` if the catalogue has no such stream.
-async fn response(broker: &BrokerContext, catalogue: &Catalogue, name: &str) -> Option<OneStream> {
+pub(super) async fn response(broker: &BrokerContext, catalogue: &Catalogue, name: &str) -> Option<OneStream> {
     let entry = catalogue.streams().get(name)?;
     let mut health = log_health::collect(broker, Some(name)).await;
     let response = StreamResponse {
@@ -202,6 +214,7 @@ fn describe(
         losses: Some(losses.sum()).filter(|losses| *losses > 0),
         restored_at: entry.restored_at_ms().map(format_time),
         growths: growths.collect(),
+        groups: group_settings::describe_stored(broker, name, entry),
         created_at: format_time(entry.created_at_ms),
         warnings: Vec::from_iter(entry.spec.warning().map(str::to_owned)),
     }

@@ -126,7 +126,7 @@ fn share_acknowledge(body: &mut Reader, version: i16) {
 /// Gives acknowledgements to a session that holds some records of each partition. Each record then has one verdict, or is still held.
 fn acknowledge(partitions: &messages::share_acknowledge::Acknowledgements) {
     const HELD: u64 = 100;
-    let rules = share::Settings::default().rules();
+    let rules = share::Settings::default().rules(None);
     let delivery = share::Delivery {
         offsets: Offset(3)..Offset(3 + HELD),
         attempt: 1,
