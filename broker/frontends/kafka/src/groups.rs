@@ -100,7 +100,7 @@ async fn coordinator(client: &Client, request: &FindCoordinatorRequest) -> Resul
     if !home::exists(context) {
         if request.is_group {
             let message = "a group needs the right to subscribe to a stream; add a rule to its spec.access";
-            rights::check_any(client).map_err(|error| Refusal::new(error, message))?;
+            rights::check_any_read(client).map_err(|error| Refusal::new(error, message))?;
         }
         let created = home::create(context).await.map_err(unavailable);
         created.inspect_err(|refusal| client.context.warn("groups", &refusal.message))?;

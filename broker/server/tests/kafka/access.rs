@@ -288,8 +288,9 @@ async fn the_right_read_allows_fetches_and_no_group() {
 #[tokio::test]
 async fn the_right_read_gives_no_transactional_id_and_an_audit_counts_its_member() {
     let broker = closed_broker().await;
-    Member::ready(client_as(&broker, CHECKOUT).await, "payers").await;
     set_rules(&broker, &[rule("reports/*", &["read"])]).await;
+    // A reader finds the coordinator, although nobody has used a group yet.
+    Member::ready(client_as(&broker, "reports/daily").await, "payers").await;
     let mut producer = Transactor::new(client_as(&broker, "reports/daily").await, "bank");
     assert_eq!(
         producer.init().await,
@@ -304,4 +305,5 @@ async fn the_right_read_gives_no_transactional_id_and_an_audit_counts_its_member
         "felix_forbidden_total{action=\"subscribe\"}",
     );
     assert!(forbidden > Some(0), "{forbidden:?}");
+    assert_eq!(get(&broker, "clients").await["wouldBeRefused"], 1);
 }

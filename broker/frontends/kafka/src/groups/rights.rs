@@ -20,7 +20,7 @@ pub(super) fn listed_name(group_id: &str) -> String {
 }
 
 /// Rights are enforced only in the mode `token`. In the other modes everybody is let in, and the audit log learns of a missing right from
-/// the client's joins and fetches.
+/// [`check_topic`] and from the client's fetches.
 pub(crate) fn are_enforced(client: &Client) -> bool {
     client.broker.catalogue().current().mode() == Mode::Token
 }
@@ -33,6 +33,10 @@ pub(crate) fn may_subscribe(client: &Client, topic: &str) -> bool {
 
 /// Like [`may_subscribe`], but a refusal goes to the audit log. A name that no stream can have needs no right.
 pub(crate) fn check_topic(client: &Client, topic: &str) -> Result<(), ErrorCode> {
+    if client.broker.catalogue().current().mode() == Mode::Audit {
+        // The connection keeps this grant. So a missing right is logged once, and the list of clients shows it.
+        client.stream(topic, Action::Subscribe).ok();
+    }
     if are_enforced(client)
         && let Ok(name) = StreamName::new(topic)
         && client.session.check(&name, Action::Subscribe).is_err()
@@ -67,11 +71,23 @@ pub(super) fn may_list(client: &Client, group_id: &str, topics: &BTreeSet<String
 
 /// Refuses a client that may subscribe to no stream at all. A consumer may start before the first topic with its prefix exists.
 pub(crate) fn check_any(client: &Client) -> Result<(), ErrorCode> {
+    check_for_some_topic(client, Right::Subscribe, Action::Subscribe)
+}
+
+/// The same for reading. A consumer that assigns its own partitions looks for its coordinator too.
+pub(super) fn check_any_read(client: &Client) -> Result<(), ErrorCode> {
+    check_for_some_topic(client, Right::Read, Action::Read)
+}
+
+fn check_for_some_topic(client: &Client, right: Right, action: Action) -> Result<(), ErrorCode> {
     let catalogue = client.broker.catalogue().current();
-    let mut topics = catalogue.streams().keys();
+    let mut topics = catalogue
+        .streams()
+        .keys()
+        .filter_map(|topic| StreamName::new(topic).ok());
     if are_enforced(client)
-        && !client.session.has_right_to_some_name(Right::Subscribe)
-        && !topics.any(|topic| may_subscribe(client, topic))
+        && !client.session.has_right_to_some_name(right)
+        && !topics.any(|topic| client.session.may(&topic, action))
     {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
@@ -96,12 +112,6 @@ pub(super) fn check_subscription(
     group_id: &str,
     topics: &BTreeSet<String>,
 ) -> Result<(), ErrorCode> {
-    if !are_enforced(client) {
-        // The right `read` allows the member's fetches, so only this tells the audit log that it lacks the right to a group.
-        for name in topics.iter().filter_map(|topic| StreamName::new(topic).ok()) {
-            client.session.check(&name, Action::Subscribe).ok();
-        }
-    }
     check_all(client, group_id, topics)?;
     if !topics.iter().any(|topic| may_subscribe(client, topic)) {
         check_any(client)?;
