@@ -1,6 +1,7 @@
 //! The coordinator of Kafka's groups and transactions. The broker that leads the one shard of an [internal stream](home) coordinates all
 //! of them, and stores them in that shard's table. Each new leader [loads](CoordinatorState) them from there.
 
+mod acceptances;
 mod added_partitions;
 mod changes;
 mod dead_letters;
@@ -57,6 +58,7 @@ pub struct Coordinator {
     loaded: ArcSwapOption<CoordinatorState>,
     markers: Arc<MarkerSender>,
     next_connection: AtomicU64,
+    acceptances: acceptances::Acceptances,
     /// For the batches of dead letters that are on their way to other brokers.
     dead_letters: Semaphore,
 }
@@ -69,6 +71,7 @@ impl Coordinator {
             context,
             metrics: Arc::default(),
             loaded: ArcSwapOption::empty(),
+            acceptances: acceptances::Acceptances::default(),
             next_connection: AtomicU64::new(1),
             dead_letters: Semaphore::new(dead_letters::MAX_IN_FLIGHT),
         }

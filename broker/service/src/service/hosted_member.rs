@@ -150,6 +150,12 @@ impl HostedMember {
         Ok(self.shard.store_groups_together(self.context.clock).await?)
     }
 
+    /// Gives back the jobs that the member holds, so that its end is no loss for them.
+    pub fn leave(&self) {
+        // This fails only if the member has ended already.
+        self.view().apply(|groups, own| groups.leave(own)).ok();
+    }
+
     fn view(&self) -> MemberView<'_> {
         MemberView {
             shard: &self.shard,
@@ -162,8 +168,7 @@ impl HostedMember {
 impl Drop for HostedMember {
     fn drop(&mut self) {
         if self.context.stopping.has_reached(Phase::Leaving) {
-            // This fails only if the member has ended already.
-            self.view().apply(|groups, own| groups.leave(own)).ok();
+            self.leave();
         }
         self.view().disconnect();
     }

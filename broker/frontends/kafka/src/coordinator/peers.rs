@@ -35,6 +35,7 @@ impl Coordinator {
             KafkaRequest::FenceProducer(request) => request.encode(request.serve(self).await?),
             KafkaRequest::ShareGroups(request) => request.encode(request.serve(self).await?),
             KafkaRequest::FelixOffsets(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::LastAcceptance(request) => request.encode(request.serve(self).await?),
             KafkaRequest::IsolationLease(request) => request.encode(request.serve(self).await?),
             KafkaRequest::DeadLetters(request) => request.encode(request.serve(self).await?),
             KafkaRequest::Delete(request) => request.encode(request.serve(self).await?),

@@ -2,7 +2,7 @@
 //!
 //! The names of variants and fields are part of the format: released brokers read them. The names of the types are not.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use felix_admin::{Group, Restore};
 use felix_broker_service::{
@@ -76,6 +76,8 @@ pub(crate) enum KafkaRequest {
     /// Asks for Felix's own offsets in the receiver's shards, with `null` for one beyond the end. It is sent only once the upgrade is
     /// finalized.
     FelixOffsets(TranslateOffsets),
+    /// Asks how long ago a share consumer has last accepted a record at the receiver. It is sent only once the upgrade is finalized.
+    LastAcceptance(LastAcceptance),
     /// Asks the coordinator whether a broker may give a share consumer isolated records. The response is `null` for an unknown member.
     IsolationLease(LeaseIsolation),
     /// Has the leader of a shard publish a batch of dead letters, in Base64. The sender has checked the consumer's right. No other
@@ -95,6 +97,7 @@ request!(pub(crate) AbortTransaction { id: String, client: String, number: u64 }
 request!(pub(crate) FenceProducer { producer: String, epoch: u32 } -> (), KafkaRequest::FenceProducer);
 request!(pub(crate) ListShareGroups(BTreeSet<String>) -> Vec<SharePosition>, KafkaRequest::ShareGroups);
 request!(pub(crate) TranslateOffsets { stream: String, offsets: ShardOffsets } -> Vec<(u32, Option<u64>)>, KafkaRequest::FelixOffsets);
+request!(pub(crate) LastAcceptance { group: String, member: String } -> Option<Duration>, KafkaRequest::LastAcceptance);
 request!(pub(crate) LeaseIsolation { group: String, member: String, broker: u64 } -> Option<bool>, KafkaRequest::IsolationLease);
 request!(pub(crate) PublishDeadLetters { stream: String, incarnation: String, shard: u32, producer: String, batch: String } -> (), KafkaRequest::DeadLetters);
 request!(

@@ -62,6 +62,7 @@ pub(super) async fn apply(
     let now = client.broker.session_time();
     let mut outcomes = BTreeMap::new();
     let mut decided = Vec::new();
+    let closes_with_isolated = in_use.is_closing && session.locks.holds_isolated();
     for (&key, batches) in partitions.iter().filter(|(_, batches)| !batches.is_empty()) {
         let allowed = joined_in(&session.partitions, key).and_then(|joined| {
             joined
@@ -82,6 +83,26 @@ pub(super) async fn apply(
             }
         }
     }
+    if decided.iter().any(|(_, settled)| !settled.accepted.is_empty()) {
+        session.note_acceptance();
+    }
+    // The loss of an isolated record would use up an attempt, although the consumer may only have prefetched it.
+    let loses = session.locks.holds_isolated() || decided.iter().any(|(_, settled)| !settled.lost.is_empty());
+    let gives_back = closes_with_isolated && loses && Box::pin(session.has_accepted_elsewhere()).await;
+    if gives_back {
+        for (_, settled) in &mut decided {
+            settled.lost.clear();
+        }
+    }
     outcomes.extend(settlements::carry_out(client, session, settings, decided).await);
+    if gives_back {
+        for joined in session
+            .partitions
+            .values()
+            .flat_map(|partition| &partition.joined)
+        {
+            joined.member.leave();
+        }
+    }
     outcomes
 }

@@ -118,6 +118,7 @@ async fn deliver(
     let reads = client.broker.disk_reads();
     let reserved = timeout(RESERVE_TIMEOUT, reads.reserve(acquired.bytes)).await;
     let reserved = reserved.unwrap_or_else(|_| reads.hold(acquired.bytes));
+    session.delivered_at = Instant::now();
     let mut decided = Vec::new();
     for (key, mut all) in acquired.jobs {
         let Ok(joined) = joined_in(&session.partitions, key) else {

@@ -47,6 +47,8 @@ pub(super) struct ShareSession {
     member_id: String,
     pub(super) locks: share::Session,
     pub(super) partitions: BTreeMap<Key, SessionPartition>,
+    /// When the consumer has last got records.
+    pub(super) delivered_at: Instant,
     /// Notified for the members in all partitions.
     pub(super) woken: Arc<Notify>,
     /// The next request begins with the partition after this one, so that a backlog in one does not hold up the others.
@@ -99,6 +101,7 @@ impl ShareSession {
             member_id: member_id.to_owned(),
             locks: share::Session::default(),
             partitions: BTreeMap::new(),
+            delivered_at: Instant::now(),
             woken: Arc::default(),
             last_served: None,
             producer: ProducerId(rand::random()),
@@ -164,6 +167,20 @@ impl ShareSession {
         let group = self.group.clone();
         let member_id = self.member_id.clone();
         async move { coordinator.lease_isolation(group.as_str(), &member_id).await }
+    }
+
+    pub(super) fn note_acceptance(&self) {
+        self.context
+            .coordinator
+            .note_acceptance(self.group.as_str(), &self.member_id);
+    }
+
+    /// Whether the consumer's program has done a job of another broker since it has got the records that it holds here.
+    pub(super) async fn has_accepted_elsewhere(&self) -> bool {
+        let coordinator = &self.context.coordinator;
+        coordinator
+            .has_accepted_elsewhere(self.group.as_str(), &self.member_id, self.delivered_at)
+            .await
     }
 
     /// Ends the member in a partition after an error, and returns what the consumer is told.
