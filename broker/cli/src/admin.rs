@@ -171,7 +171,7 @@ impl From<Error> for Failure {
                 )
             }
             Error::Rejected { status: 401, .. } => {
-                "the admin API refused the token; check --admin-api-token-file".to_owned()
+                "the admin API refused the token; check --admin-api-token-file, or that your own token may read the stream".to_owned()
             }
             Error::Unreachable { .. } | Error::Timeout { .. } | Error::BadResponse { .. } => {
                 format!("{error}, and --admin-api")

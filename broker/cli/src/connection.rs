@@ -142,16 +142,40 @@ impl Connection {
 
     /// A client of the admin API, which uses any of its addresses that serves. Its first request connects.
     pub(crate) fn admin(&self, options: Options) -> Result<felix_admin::Client, Failure> {
+        self.admin_with(options, || self.admin_token())
+    }
+
+    /// The same for the groups and jobs of one stream. Without an admin token, it sends the client's own.
+    pub(crate) fn admin_for_reader(&self, options: Options) -> Result<felix_admin::Client, Failure> {
+        if self.admin_api_token_file.is_some() || self.admin_token().is_ok() {
+            return self.admin(options);
+        }
+        self.admin_with(options, || match (&self.token_file, &self.token) {
+            (Some(path), _) => read(path, "your token", "--token-file"),
+            (None, Some(token)) => Ok(token.clone()),
+            (None, None) => self.admin_token(),
+        })
+    }
+
+    fn admin_token(&self) -> Result<String, Failure> {
+        read(
+            &self.admin_token_file(),
+            "the admin token",
+            "--admin-api-token-file",
+        )
+    }
+
+    fn admin_with(
+        &self,
+        options: Options,
+        token: impl FnOnce() -> Result<String, Failure>,
+    ) -> Result<felix_admin::Client, Failure> {
         if self.guesses_admin_api() {
             self.guess_is_noted
                 .get_or_init(|| output::note(&self.doubt_about_admin_api()));
         }
         let ca_pem = self.admin_ca_pem()?;
-        let token = read(
-            &self.admin_token_file(),
-            "the admin token",
-            "--admin-api-token-file",
-        )?;
+        let token = token()?;
         let addresses = self.admin_apis();
         let configs = addresses.iter().map(|address| {
             let host = host(address).trim_matches(['[', ']']);

@@ -27,7 +27,7 @@ const HEADINGS: [&str; 7] = [
 ];
 
 pub(crate) async fn list(stream: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
-    let api = connection.admin(options)?;
+    let api = connection.admin_for_reader(options)?;
     let response = fetch(&api, stream, options).await?;
     let groups = items(&response["groups"]);
     let printed = if options.json {
@@ -110,7 +110,11 @@ async fn rows(api: &Client, stream: &str, groups: &[Value]) -> Result<Vec<Vec<St
     for note in group_waits::notes(stream, groups) {
         output::note(&note);
     }
-    let found = api.stream(stream).await?;
+    let found = match api.stream(stream).await {
+        // A client's token shows only the groups.
+        Err(Error::Rejected { status: 401, .. }) => None,
+        found => found?,
+    };
     // The lag is exact only in a memory stream, where all offsets are records.
     let is_exact = found.is_some_and(|found| found.stream.spec.class == StreamClass::Memory);
     let is_empty = !is_exact && is_empty(api, stream).await;

@@ -36,7 +36,7 @@ pub(crate) async fn show(
 ) -> Result<(), Failure> {
     let ShowGroup { stream, name, .. } = flags;
     let query = flags.query();
-    let api = connection.admin(options)?;
+    let api = connection.admin_for_reader(options)?;
     let response = match get_when_served(&api, &paths::jobs(stream, name, &query), options).await {
         Ok(response) => response,
         Err(error) if error.is_missing() => {

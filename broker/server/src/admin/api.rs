@@ -1,8 +1,9 @@
-//! The router of the admin API under `/api/v1`. Every route needs the bearer token.
+//! The router of the admin API under `/api/v1`. Every route needs a [bearer token](authentication).
 //!
 //! The responses are the types of `felix-admin`. A test compares the routes with `docs/src/admin-api.md`.
 
 mod access;
+mod authentication;
 mod body;
 mod broker;
 mod cluster;
@@ -24,10 +25,8 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::{DefaultBodyLimit, Request, State},
+    extract::DefaultBodyLimit,
     middleware,
-    middleware::Next,
-    response::{IntoResponse, Response},
     routing::{delete, get, patch, post, put},
 };
 use felix_broker_kafka::Coordinator;
@@ -38,6 +37,7 @@ use felix_broker_service::{
 };
 use tokio::sync::Semaphore;
 
+use authentication::authenticate;
 use error::ApiError;
 
 /// Maximum size of a request's body in bytes. A spec has a few hundred.
@@ -193,12 +193,4 @@ fn restore_routes() -> Router<Api> {
             put(share_groups::restore),
         )
         .route("/api/v1/restores/{name}/finish", post(restores::finish))
-}
-
-async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> Response {
-    if api.node.admin_token().is_carried_by(request.headers()) {
-        next.run(request).await
-    } else {
-        ApiError::unauthenticated().into_response()
-    }
 }

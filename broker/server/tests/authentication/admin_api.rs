@@ -1,5 +1,6 @@
 //! The admin API's routes that configure authentication and list clients.
 
+use hyper::Method;
 use serde_json::{Value, json};
 
 use super::setup::*;
@@ -120,4 +121,41 @@ async fn the_slowest_hundred_clients_are_listed() {
     assert_eq!(json!(shown), json!(["shop/slow", ["orders"], [], 7, null]));
     drop(idle);
     until(async || get(&broker, "clients").await["total"] == 2).await;
+}
+
+#[tokio::test]
+async fn the_token_of_a_reader_shows_the_groups_and_jobs_of_its_stream_and_nothing_else() {
+    let broker = closed_broker(json!({"class": "durable"})).await;
+    set_rules(
+        &broker,
+        &[rule("reports/*", &["read"]), rule(CHECKOUT, &["publish"])],
+    )
+    .await;
+    let status = async |account, method, path: &str| {
+        let mut api = api(&broker);
+        api.token = token(account);
+        api.call(method, &format!("/api/v1/{path}"), None).await.0
+    };
+    let (reader, groups) = ("reports/daily", "streams/orders/groups");
+    until(async || status(reader, Method::GET, groups).await == 200).await;
+    assert_eq!(
+        status(reader, Method::GET, "streams/orders/groups/payers/jobs").await,
+        404
+    );
+    for (method, path) in [
+        (Method::GET, "streams"),
+        (Method::GET, "authentication"),
+        (Method::GET, "streams/orders"),
+        (Method::GET, "streams/payments/groups"),
+        (Method::GET, "streams/orders/groups/payers/unfinished"),
+        (Method::DELETE, "streams/orders/groups/jobs"),
+        (Method::POST, "streams/orders/groups/payers/jobs"),
+        (Method::POST, "streams/orders/groups/payers/reset"),
+    ] {
+        assert_eq!(status(reader, method, path).await, 401, "{path}");
+    }
+    for mode in ["token", "audit"] {
+        set_document(&broker, document(mode)).await;
+        assert_eq!(status(CHECKOUT, Method::GET, groups).await, 401, "{mode}");
+    }
 }

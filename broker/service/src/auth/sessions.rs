@@ -9,6 +9,7 @@ use std::{
 
 use felix_access::{Invalid, Mode};
 use felix_catalogue::{Catalogue, ChangeError, PutAuthentication};
+use felix_wire::StreamName;
 use parking_lot::Mutex;
 use tokio::{sync::watch, task, time};
 
@@ -16,7 +17,7 @@ use super::{
     audit::Audit,
     identities::ConnectionsByIdentity,
     losses::{self, LossTable},
-    policy::Policies,
+    policy::{Action, Policies},
     providers,
     providers::UnknownKeys,
     session::Session,
@@ -72,6 +73,14 @@ impl Sessions {
             catalogue: Arc::downgrade(catalogue),
             by_connection: Mutex::default(),
         })
+    }
+
+    /// Whether this token is valid, and a rule lets its owner read the stream. That is enforced in audit mode too.
+    pub fn may_read(&self, token: &[u8], stream: &StreamName) -> bool {
+        let policy = self.policies.current();
+        let checked = policy.verifier.check(token);
+        let who = checked.at(policy.now);
+        who.is_ok_and(|who| policy.denial(who, stream, Action::Read).is_none())
     }
 
     pub(super) fn add(&self, id: usize, session: &Arc<Session>) {

@@ -48,7 +48,7 @@ impl ApiError {
     }
 
     pub(super) fn unauthenticated() -> Self {
-        let message = "send the admin token as `Authorization: Bearer TOKEN`".to_owned();
+        let message = "send the admin token as `Authorization: Bearer TOKEN`; a client's token shows only the groups and jobs of a stream that it may read".to_owned();
         Self::new(
             StatusCode::UNAUTHORIZED,
             "Unauthenticated",
