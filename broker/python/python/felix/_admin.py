@@ -82,7 +82,9 @@ class Admin(BaseAdmin):
         """Changes the given settings, and keeps all others. `None` restores a default. The group is declared from then on."""
         return run(self._declare_group(blocking, stream, name, changes, is_new=False))
 
-    def reset_group(self, stream: str, name: str, *, to: GroupStart | None = None, offsets: Mapping[int, int] | None = None) -> None:
+    def reset_group(
+        self, stream: str, name: str, *, to: GroupStart | None = None, offsets: Mapping[int, int] | None = None
+    ) -> None:
         """Moves a group without members: `to` "earliest", "latest" or a time, or to the `offsets` of some shards."""
         run(self._reset_group(blocking, stream, name, to, offsets))
 

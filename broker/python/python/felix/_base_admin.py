@@ -180,7 +180,9 @@ class BaseAdmin:
         _warn_of_none(encoded, updated)
         return updated
 
-    async def _declare_group(self, wait: Wait, stream: str, name: str, given: Mapping[str, object], *, is_new: bool) -> GroupSettings:
+    async def _declare_group(
+        self, wait: Wait, stream: str, name: str, given: Mapping[str, object], *, is_new: bool
+    ) -> GroupSettings:
         _groups.check_name(name)
         changes = _groups.encode(given, is_new=is_new)
         return await self._call_on(wait, stream, lambda attempt: attempt.declare_group(stream, name, changes, is_new))

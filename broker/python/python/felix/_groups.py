@@ -60,13 +60,17 @@ def start(name: str, value: object) -> str:
         return value.astimezone(timezone.utc).isoformat()
     if isinstance(value, str) and value.strip().lower() in ("earliest", "latest"):
         return value.strip().lower()
-    raise ValueError(f"{name} must be 'earliest', 'latest' or a datetime, not {value!r}; for offsets, give offsets={{shard: offset}}")
+    raise ValueError(
+        f"{name} must be 'earliest', 'latest' or a datetime, not {value!r}; for offsets, give offsets={{shard: offset}}"
+    )
 
 
 def offsets(name: str, value: object) -> dict[int, int]:
     if not isinstance(value, Mapping):
         raise TypeError(f"{name} must be a dict of shards and their offsets, such as {{0: 17}}, not {type(value).__name__}")
-    checked = {check.unsigned(f"each shard of {name}", shard): check.unsigned(f"each of {name}", at) for shard, at in value.items()}
+    checked = {
+        check.unsigned(f"each shard of {name}", shard): check.unsigned(f"each of {name}", at) for shard, at in value.items()
+    }
     if max(checked, default=0) >= 2**32:
         raise ValueError(f"{name} has the shard {max(checked)}; its keys are shards, and its values are offsets")
     return checked
