@@ -58,7 +58,8 @@ async fn a_share_consumer_obeys_a_declared_group_which_kafkas_settings_change_un
     let jobs = consumer.jobs(1).await;
     assert_eq!(counted(&jobs), [(0, 1)]);
     consumer.acknowledge(&jobs, RELEASE).await.unwrap();
-    until(async || get(&broker, "streams/dead/shards").await["shards"][0]["records"] == 1).await;
+    // It would wait for a second attempt otherwise.
+    until(async || get(&broker, "streams/orders/groups").await["groups"][0]["unacknowledged"] == 0).await;
 }
 
 #[test]

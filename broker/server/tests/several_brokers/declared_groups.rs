@@ -44,6 +44,15 @@ async fn a_declared_group_is_in_all_shards_without_a_worker() {
     }
     assert!(lag_in(&cluster, "quorum", 6).await >= 30);
 
+    let undeclared = Some(json!({ "owner": "test", "groups": {} }));
+    let put = cluster
+        .change(0, Method::PUT, "streams/memory/groups", undeclared)
+        .await;
+    assert_eq!(put.0, 200, "{put:?}");
+    let declared = cluster
+        .change(1, Method::PUT, "streams/memory/groups/payers", Some(json!({})))
+        .await;
+    assert_eq!(declared.1["settings"]["ordered"], true, "{declared:?}");
     let deleted = async || {
         cluster
             .call(2, Method::DELETE, "streams/memory/groups/payers")
