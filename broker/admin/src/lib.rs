@@ -20,6 +20,7 @@ mod job_list;
 mod jobs;
 mod limits;
 pub mod paths;
+mod repair;
 mod restore;
 mod room;
 mod routes;
@@ -53,6 +54,7 @@ pub use self::{
     },
     jobs::{JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs},
     limits::{Limits, LimitsResponse, PutLimits},
+    repair::{RepairAction, RepairJob},
     restore::{BeginRestore, JobsPiece, Piece, Restore, ShardEnd, Upload},
     room::Room,
     shard::{

@@ -12,8 +12,8 @@ use crate::{
     AbortTransaction, AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList,
     ClusterStatus, DeleteRecords, DeletedRecords, Error, GroupList, GroupNames, Growth, LimitsResponse,
     MayStop, PatchNodes, PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven,
-    ReserveName, ResetGroup, Restore, Room, ShardList, StreamList, StreamResponse, SubscriptionList,
-    TeamsResponse, Transaction, TransactionList, UnfinishedJobs, Upload,
+    RepairJob, ReserveName, ResetGroup, Restore, Room, ShardList, StreamList, StreamResponse,
+    SubscriptionList, TeamsResponse, Transaction, TransactionList, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -173,6 +173,14 @@ impl Client {
     ) -> Result<Redriven, Error> {
         let path = format!("{}/{}/redrive", paths::groups(stream), encode(name));
         self.call_with(Method::POST, &path, request).await
+    }
+
+    /// Retries, discards or skips one job. The broker responds with 409 if the group has no such job.
+    pub async fn repair_job(&self, stream: &str, name: &str, request: &RepairJob) -> Result<(), Error> {
+        let path = format!("{}/{}/repair", paths::groups(stream), encode(name));
+        self.call_with(Method::POST, &path, request)
+            .await
+            .map(|IgnoredAny| ())
     }
 
     /// Makes a namespace the only user of the name of a group or a named subscription.

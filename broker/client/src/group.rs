@@ -5,7 +5,7 @@
 
 mod arrival;
 mod builder;
-mod dead_letter;
+mod configure;
 mod deliver_at;
 mod job;
 mod member;

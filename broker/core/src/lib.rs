@@ -98,12 +98,13 @@ pub use effect::{Answer, Effect, PublisherId, sync_at_once};
 pub use fence::FenceStep;
 pub use filters::{FilterId, FilterStatus};
 pub use groups::{
-    Choice, Consumer, ConsumerId, CountedJobs, Demand, FailedJobs, FailedRecords, GROUP_ENTRY_BYTES,
-    GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits, GroupLookup, GroupRefusal, GroupReport, GroupView,
-    Groups, JobOrder, JobRun, JobSelection, JobState, JobStatus, MAX_GROUPS, MAX_MEMBERS,
-    MAX_PENDING_REQUESTS, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure,
-    Missed, NotRedriven, OrderReport, PartlyFailedBatch, Redrive, RetryReport, ScheduledJobs, ShardCondition,
-    StallLimit, StopReason, StuckKeyReport, Taken, TakenJobs, UnfinishedJobs, Users,
+    Choice, Consumer, ConsumerId, CountedJobs, Demand, FailedJobs, FailedRecords, FoundJob,
+    GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits, GroupLookup, GroupRefusal,
+    GroupReport, GroupView, Groups, JobOrder, JobRun, JobSelection, JobState, JobStatus, MAX_GROUPS,
+    MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress,
+    MemoryPressure, Missed, NotRedriven, OrderReport, PartlyFailedBatch, Redrive, Repair, RetryReport,
+    ScheduledJobs, ShardCondition, StallLimit, StopReason, StuckKeyReport, Taken, TakenJobs, UnfinishedJobs,
+    Users,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;

@@ -12,6 +12,7 @@ mod ids;
 mod last_errors;
 mod read;
 mod recovery;
+mod repairs;
 mod replicated;
 mod transactions;
 

@@ -1,4 +1,4 @@
-//! The headers of a dead letter. Felix's client writes dead letters for its members, and the broker for Kafka's share consumers.
+//! The headers of a dead letter, which the broker writes and a redrive reads.
 //!
 //! A dead letter has the key, value, timestamp and headers of its record, and then [`DEAD_LETTER_HEADER`], which says where it came from.
 
@@ -68,7 +68,7 @@ impl Origin<'_> {
 }
 
 /// As much of a reason as a dead letter takes.
-fn shortened(reason: &str) -> String {
+pub fn shortened(reason: &str) -> String {
     let mut bytes = 0;
     let fits = |character: &char| {
         bytes += match character {

@@ -54,7 +54,7 @@ def test_a_refusal_leaves_the_job_unsettled(client: felix.Client) -> None:
         job = member.receive()
         with pytest.raises(felix.FinalError, match="use a shared group"):
             job.postpone(DAY)
-        with pytest.raises(felix.FinalError, match="open it with dead_letters"):
+        with pytest.raises(felix.FinalError, match="open the member with dead_letters"):
             job.reject("hopeless")
         with pytest.raises(TypeError, match="until must be a datetime, a timedelta or a number"):
             job.postpone("60")  # type: ignore[arg-type]

@@ -24,8 +24,9 @@ use crate::{
     cluster::{Cluster, as_owner, shard_leader::ShardLeader},
     net::udp::Buffers,
     shards::{
-        catalogue::CatalogueService, disk_reads::DiskReads, key_searches::KeySearches,
-        memory_account::MemoryAccount, readers_share::ReadersShare, streams::Stream, unpacker::Unpacker,
+        catalogue::CatalogueService, dead_letter_queue::DeadLetterQueue, discarded_jobs::DiscardedJobs,
+        disk_reads::DiskReads, key_searches::KeySearches, memory_account::MemoryAccount,
+        readers_share::ReadersShare, streams::Stream, unpacker::Unpacker,
     },
 };
 
@@ -47,6 +48,8 @@ pub struct BrokerContext {
     pub(crate) has_found_older_catalogue: bool,
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) readers_share: ReadersShare,
+    pub(crate) dead_letters: DeadLetterQueue,
+    pub(crate) discarded_jobs: DiscardedJobs,
     pub(crate) unpacker: Unpacker,
     pub(crate) key_searches: Arc<KeySearches>,
     pub(crate) metrics: Arc<Metrics>,

@@ -66,11 +66,13 @@ pub mod read {
 pub mod groups {
     pub use crate::{
         service::{
+            dead_letters::{Discarded, PendingLetter},
             group_declaration::{Declaration, DeclarationError, declare_group, declare_groups_of_owner},
             group_placement::{IfExists, Placement, PlacementError, place_group},
             group_settings::{MemberSettings, admit_member_settings, check_dead_letter_stream},
             hosted_member::{HostedMember, MemberOptions},
             member::GroupMember,
+            member_settings::settings_for_members,
             share_settings::{StoredChanges, change_share_settings},
         },
         subscriptions::{

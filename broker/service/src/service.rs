@@ -2,6 +2,7 @@
 //! request, call this layer, and encode the response.
 
 pub(crate) mod access;
+pub(crate) mod dead_letters;
 pub mod deletion;
 pub(crate) mod get;
 pub(crate) mod group_declaration;
@@ -16,10 +17,12 @@ pub(crate) mod leaders;
 pub(crate) mod local_shard;
 pub mod log_health;
 pub(crate) mod member;
+pub(crate) mod member_settings;
 pub mod near_jumps;
 pub(crate) mod peers;
 pub(crate) mod publisher;
 pub(crate) mod reader;
+mod repairs;
 pub(crate) mod shard_report;
 pub(crate) mod share_settings;
 pub(crate) mod streams;

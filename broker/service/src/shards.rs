@@ -4,6 +4,8 @@
 
 mod backend;
 pub(crate) mod catalogue;
+pub(crate) mod dead_letter_queue;
+pub(crate) mod discarded_jobs;
 pub(crate) mod disk_reads;
 pub(crate) mod jumps;
 pub(crate) mod key_searches;

@@ -16,6 +16,10 @@ pub const FEATURE_KAFKA_PAYLOADS: u64 = 1 << 12;
 /// The feature bit of shared QUIC streams, which begin with [`OpenChannel`](crate::OpenChannel).
 pub const FEATURE_CHANNELS: u64 = 1 << 24;
 
+/// The feature bit of [`ConfigureGroup`](crate::ConfigureGroup) and [`Reject`](crate::Reject). A client that sets it obeys
+/// [`GroupSettings`](crate::GroupSettings).
+pub const FEATURE_GROUP_SETTINGS: u64 = 1 << 25;
+
 /// Whether a hello or a welcome with these bits has all [`REQUIRED_FEATURES`].
 pub const fn has_required_features(features: u64) -> bool {
     features & REQUIRED_FEATURES == REQUIRED_FEATURES

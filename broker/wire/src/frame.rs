@@ -9,9 +9,11 @@ use crate::{
     condition::Version,
     deliver_at::Retention,
     error::ErrorCode,
+    failed_jobs::{Failure, JobChanged, Reject},
     filter::FilterError,
     get::{Get, GetResponse},
     group::{Assignment, GroupJoined, JoinGroup},
+    group_settings::{ConfigureGroup, GroupSettings},
     growth::{AwaitedParent, GrownMetadata},
     jobs::{FetchIsolated, GroupStatus, Jobs, MemberCredit, Settle},
     key_order::{BeginJob, JobTerms, MemberOptions, StuckKey},
@@ -165,6 +167,16 @@ frame_kinds! {
     Assignment = 0x47,
     /// A member leaves its group, client to broker. It has no fields.
     LeaveGroup = 0x48,
+    /// [`ConfigureGroup`], client to broker.
+    ConfigureGroup = 0x50,
+    /// [`GroupSettings`], broker to client.
+    GroupSettings = 0x8051,
+    /// [`Failure`], member to broker.
+    Failure = 0x8052,
+    /// [`Reject`], member to broker.
+    Reject = 0x53,
+    /// [`JobChanged`], broker to member.
+    JobChanged = 0x8054,
     /// [`Shed`], broker to requester.
     Shed = 0x8049,
     /// The member may postpone jobs, broker to client. It has no fields.
@@ -353,6 +365,16 @@ pub enum Frame {
     Assignment(Assignment),
     /// The member leaves, and releases all records that it holds on this shard.
     LeaveGroup,
+    /// What a program expects of a group, before its member joins.
+    ConfigureGroup(ConfigureGroup),
+    /// The settings of a group.
+    GroupSettings(GroupSettings),
+    /// Why an attempt has failed.
+    Failure(Failure),
+    /// A job is to become a dead letter.
+    Reject(Reject),
+    /// The broker has finished a job, or changed its delay.
+    JobChanged(JobChanged),
     /// The shard takes [`Outcome::Postpone`](crate::Outcome::Postpone) from now on, until it has another incarnation.
     MayPostpone,
     /// The group has as many postponed records in the shard as it may, until the next [`Self::MayPostpone`].
@@ -441,6 +463,11 @@ impl Frame {
             FrameKind::GroupStatus => Self::GroupStatus(GroupStatus::decode(body)?),
             FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
             FrameKind::LeaveGroup => Self::LeaveGroup,
+            FrameKind::ConfigureGroup => Self::ConfigureGroup(ConfigureGroup::decode(body)?),
+            FrameKind::GroupSettings => Self::GroupSettings(GroupSettings::decode(body)?),
+            FrameKind::Failure => Self::Failure(Failure::decode(body)?),
+            FrameKind::Reject => Self::Reject(Reject::decode(body)?),
+            FrameKind::JobChanged => Self::JobChanged(JobChanged::decode(body)?),
             FrameKind::MayPostpone => Self::MayPostpone,
             FrameKind::PostponedLimit => Self::PostponedLimit,
             FrameKind::Throttled => Self::Throttled(Throttled::decode(body)?),
@@ -511,6 +538,11 @@ impl Frame {
             Self::GroupStatus(_) => FrameKind::GroupStatus,
             Self::Assignment(_) => FrameKind::Assignment,
             Self::LeaveGroup => FrameKind::LeaveGroup,
+            Self::ConfigureGroup(_) => FrameKind::ConfigureGroup,
+            Self::GroupSettings(_) => FrameKind::GroupSettings,
+            Self::Failure(_) => FrameKind::Failure,
+            Self::Reject(_) => FrameKind::Reject,
+            Self::JobChanged(_) => FrameKind::JobChanged,
             Self::MayPostpone => FrameKind::MayPostpone,
             Self::PostponedLimit => FrameKind::PostponedLimit,
             Self::Throttled(_) => FrameKind::Throttled,
@@ -585,6 +617,11 @@ impl Frame {
             Self::StuckKey(frame) => frame.encode(out),
             Self::GroupStatus(frame) => frame.encode(out),
             Self::Assignment(frame) => frame.encode(out),
+            Self::ConfigureGroup(frame) => frame.encode(out),
+            Self::GroupSettings(frame) => frame.encode(out),
+            Self::Failure(frame) => frame.encode(out),
+            Self::Reject(frame) => frame.encode(out),
+            Self::JobChanged(frame) => frame.encode(out),
             Self::Throttled(frame) => frame.encode(out),
             Self::RateLimit(frame) => frame.encode(out),
             Self::Skipped(frame) => frame.encode(out),

@@ -1,19 +1,10 @@
 //! The frames with which a member of an ordered group keeps the order of each key by itself.
 
-use core::{ops::Range, time::Duration};
+use core::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::{codec::Fields, frame::DecodeError, ids::Offset};
-
-/// The delay after a record's first failure. It doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
-
-/// How long a record waits after this attempt has failed, unless the nack names a delay.
-pub fn backoff_after(attempt: u32) -> Duration {
-    MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(attempt.saturating_sub(1))))
-}
 
 /// What a member of an ordered group asks of a shard. It precedes the member's claims.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -43,11 +43,13 @@ mod condition;
 mod cut;
 mod deliver_at;
 mod error;
+mod failed_jobs;
 mod features;
 mod filter;
 mod frame;
 mod get;
 mod group;
+mod group_settings;
 mod growth;
 mod hash;
 mod header;
@@ -84,14 +86,16 @@ pub use deliver_at::{
     MISREAD_DELIVER_AT, Retention, deliver_at, has_misread_deliver_at, is_within_retention, needed_until,
 };
 pub use error::{ErrorCode, ErrorKind};
+pub use failed_jobs::{Failure, JobChanged, Reject};
 pub use features::{
-    FEATURE_CHANNELS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, REQUIRED_FEATURES,
-    has_required_features,
+    FEATURE_CHANNELS, FEATURE_GROUP_SETTINGS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES,
+    REQUIRED_FEATURES, has_required_features,
 };
 pub use filter::{FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};
 pub use get::{Get, GetResponse, MAX_GET_KEY_BYTES};
 pub use group::{Assignment, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup};
+pub use group_settings::{Backoff, ConfigureGroup, GroupSettings};
 pub use growth::{AwaitedParent, GrownMetadata, Growth, Growths, Parent};
 pub use hash::{KEY_HASH_SEED, Partitioner, hash_key, shard_of_key};
 pub use header::{BatchHeader, HEADER_LEN, Origin, Stamp};
@@ -99,7 +103,7 @@ pub use ids::{
     Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,
 };
 pub use jobs::{FetchIsolated, GroupStatus, JobBatch, Jobs, MemberCredit, Outcome, Settle, Settlement};
-pub use key_order::{BeginJob, Isolation, JobTerms, MemberOptions, StuckKey, backoff_after};
+pub use key_order::{BeginJob, Isolation, JobTerms, MemberOptions, StuckKey};
 pub use limits::*;
 pub use name::{NameError, StreamName};
 pub use named::{

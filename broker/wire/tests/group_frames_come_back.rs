@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Assignment, BatchError, BeginJob, DecodeError, FetchIsolated, Frame, FrameKind, Generation, GroupJoined,
-    GroupKind, GroupStatus, HEADER_LEN, Incarnation, Isolation, JobBatch, JobTerms, Jobs, JoinGroup,
-    MAX_REQUEST_BYTES, MAX_SETTLEMENTS, MAX_SHARDS, MemberCredit, MemberId, MemberOptions, Offset,
-    OpenPublish, OpenRequest, Outcome, ProducerEpoch, ProducerId, Reply, Settle, Settlement, ShardId,
-    ShardSet, Shed, StuckKey, SubscriptionName,
+    Assignment, Backoff, BatchError, BeginJob, ConfigureGroup, DecodeError, Failure, FetchIsolated, Frame,
+    FrameKind, Generation, GroupJoined, GroupKind, GroupSettings, GroupStatus, HEADER_LEN, Incarnation,
+    Isolation, JobBatch, JobChanged, JobTerms, Jobs, JoinGroup, MAX_REQUEST_BYTES, MAX_SETTLEMENTS,
+    MAX_SHARDS, MemberCredit, MemberId, MemberOptions, Offset, OpenPublish, OpenRequest, Outcome,
+    ProducerEpoch, ProducerId, Reject, Reply, Settle, Settlement, ShardId, ShardSet, Shed, StuckKey,
+    SubscriptionName,
 };
 use proptest::collection::{btree_set, vec};
 use proptest::option;
@@ -142,6 +143,43 @@ fn key_order() -> impl Strategy<Value = Frame> {
     ]
 }
 
+fn failed_jobs() -> impl Strategy<Value = Frame> {
+    let dead_letters = option::of((name(), 1..=u32::MAX));
+    let request = (name(), any::<[bool; 2]>(), dead_letters);
+    let request = request.prop_map(|(stream, [resumes, is_ordered], dead_letters)| ConfigureGroup {
+        stream,
+        group: SubscriptionName::new("payers").unwrap(),
+        resumes,
+        is_ordered,
+        dead_letters,
+    });
+    let settings = (any::<(u64, bool, bool, u32, u32)>(), option::of(1..=u32::MAX));
+    let settings = settings.prop_map(
+        |((version, is_ordered, has_dead_letters, first_ms, max_ms), max_attempts)| GroupSettings {
+            version,
+            is_ordered,
+            has_dead_letters,
+            max_attempts,
+            backoff: Backoff { first_ms, max_ms },
+        },
+    );
+    let offset = || any::<u64>().prop_map(Offset);
+    prop_oneof![
+        request.prop_map(Frame::ConfigureGroup),
+        settings.prop_map(Frame::GroupSettings),
+        (offset(), ".{0,40}").prop_map(|(offset, reason)| Frame::Failure(Failure { offset, reason })),
+        (offset(), any::<u32>(), ".{0,40}").prop_map(|(offset, attempts, reason)| Frame::Reject(Reject {
+            offset,
+            attempts,
+            reason
+        })),
+        (offset(), any::<Option<u32>>()).prop_map(|(offset, retries_in_ms)| Frame::JobChanged(JobChanged {
+            offset,
+            retries_in_ms
+        })),
+    ]
+}
+
 fn requesting() -> impl Strategy<Value = Frame> {
     let open = (1..=u32::MAX, name(), any::<(u32, u128, u32, bool)>());
     let open = open.prop_map(|(timeout_ms, stream, (shard, producer, epoch, sent_before))| {
@@ -172,6 +210,7 @@ pub(crate) fn frame() -> impl Strategy<Value = Frame> {
         membership(),
         jobs().prop_map(Frame::Jobs),
         key_order(),
+        failed_jobs(),
         settling(),
         requesting()
     ]

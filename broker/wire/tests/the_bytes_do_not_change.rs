@@ -24,6 +24,8 @@ mod channel_frames;
 mod compressed_frames;
 #[path = "support/condition_frames.rs"]
 mod condition_frames;
+#[path = "support/failed_job_frames.rs"]
+mod failed_job_frames;
 #[path = "support/group_frames.rs"]
 mod group_frames;
 #[path = "support/group_values.rs"]
@@ -157,6 +159,13 @@ const FROZEN: &[(&str, u32)] = &[
     ("close-channel", 0x07e35c6e),
     ("evicted", 0x3364d24c),
     ("reset-channel", 0x03ef6da8),
+    ("configure-group", 0xcb00cd7a),
+    ("configure-group-dead-letters", 0x6451970b),
+    ("group-settings", 0xd2e8ffd1),
+    ("failure", 0xcafaed0d),
+    ("reject", 0x8a2eaa01),
+    ("job-changed-finished", 0x34e2f31e),
+    ("job-changed-delay", 0x083208c0),
 ];
 
 fn folder() -> PathBuf {

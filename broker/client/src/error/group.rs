@@ -54,24 +54,16 @@ pub enum GroupError {
         /// The stream.
         stream: String,
     },
-    /// The client cannot publish to the dead-letter stream.
+    /// The dead-letter stream does not exist, or the client may not publish to it.
     #[error("the dead-letter stream {stream:?} cannot be used: {error}")]
     DeadLetterStream {
         /// The given name.
         stream: String,
-        /// Why no publisher could be opened.
+        /// The broker's refusal.
         error: Box<PublishError>,
     },
-    /// The dead-letter stream could lose dead letters, because it is compacted or has a weaker class than the group's stream.
-    #[error("the dead-letter stream {stream:?} cannot be used: {reason}")]
-    UnsuitableDeadLetterStream {
-        /// The given name.
-        stream: String,
-        /// What is wrong with it, and the remedy.
-        reason: String,
-    },
-    /// No longer returned, because every broker that this client connects to has all kinds of groups.
-    #[error("the broker is too old; upgrade it")]
+    /// The member names a dead-letter stream, and its broker is of a release that stores no settings of groups.
+    #[error("dead_letters needs brokers of 0.8.0 or later; upgrade them before this program")]
     Unsupported,
     /// The member has closed before a broker confirmed all its acks.
     #[error("the brokers did not confirm all acks within {waited:?}: their records may be delivered again")]
@@ -94,7 +86,6 @@ impl GroupError {
             | Self::Conflict { .. }
             | Self::KeysWithoutOrder
             | Self::DeadLetterLoop { .. }
-            | Self::UnsuitableDeadLetterStream { .. }
             | Self::Unsupported => ErrorKind::DoNotRetry,
         }
     }

@@ -3,12 +3,13 @@
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use felix_wire::{
-    FilterError, GroupKind, MemberId, RESPONDERS_GROUP, SlowPolicy, StreamName, SubscriptionName,
+    ConfigureGroup, FilterError, GroupKind, GroupSettings, MemberId, RESPONDERS_GROUP, SlowPolicy,
+    StreamName, SubscriptionName,
 };
 use tokio::sync::watch;
 
 use super::{
-    dead_letter::DeadLetters,
+    configure::configure,
     member::Member,
     session::JoinParams,
     shared::Shared,
@@ -122,7 +123,8 @@ impl GroupBuilder {
     }
 
     /// Keeps the records of each shard, and so of each key, in order: the group has one job of a shard in progress at a time. A
-    /// failing record holds up its shard until it is acknowledged or a dead letter. All members of the group must set this.
+    /// failing record holds up its shard until it is acknowledged or a dead letter. All members must set this, unless the group
+    /// is declared as an ordered one.
     #[must_use]
     pub fn ordered(mut self) -> Self {
         self.is_ordered = true;
@@ -187,8 +189,10 @@ impl GroupBuilder {
         self
     }
 
-    /// Publishes a record that has failed `max_attempts` times to `stream`, and then acknowledges it. Without this, a failing
-    /// record is redelivered for ever. Give all members of a group the same setting.
+    /// Has the broker copy a record that has failed `max_attempts` times to `stream`, and then acknowledge it. The group stores this
+    /// setting for all its members. If it has none, a failing record is redelivered for ever.
+    ///
+    /// The member needs the right to publish to `stream`. It fails to open if the group is declared with other values.
     ///
     /// `stream` must not be compacted, have a sync interval, or have a weaker class than the group's stream. Otherwise the member fails to
     /// open. If it becomes such a stream later, failed records stay in the group.
@@ -227,11 +231,6 @@ impl GroupBuilder {
             ),
             (subscribe.until_end, "group()", "until_end()"),
             (self.is_responder && self.is_ordered, "responder()", "ordered()"),
-            (
-                self.reports_shards && !self.is_ordered,
-                "a group without ordered()",
-                "shard_changes()",
-            ),
         ];
         if let Some((_, one, other)) = conflicts.into_iter().find(|(is_set, ..)| *is_set) {
             return Err(GroupError::Conflict { one, other }.into());
@@ -246,9 +245,6 @@ impl GroupBuilder {
             return Err(GroupError::Zero { setting }.into());
         }
         subscribe.start.map_or(Ok(()), Start::check)?;
-        if self.keys_at_once > 1 && !self.is_ordered {
-            return Err(GroupError::KeysWithoutOrder.into());
-        }
         if !SESSION_TIMEOUTS.contains(&self.session_timeout) {
             return Err(GroupError::SessionTimeout.into());
         }
@@ -264,58 +260,75 @@ impl GroupBuilder {
         }
     }
 
-    fn kind(&self) -> GroupKind {
-        match (self.is_responder, self.is_ordered) {
-            (true, _) => GroupKind::Responders,
-            (false, true) => GroupKind::Ordered,
-            (false, false) => GroupKind::Shared,
+    /// Fails if the member has settings that only an ordered group has.
+    fn kind(&self, group: &GroupSettings) -> Result<GroupKind, GroupError> {
+        if self.is_ordered || group.is_ordered {
+            Ok(GroupKind::Ordered)
+        } else if self.reports_shards {
+            Err(GroupError::Conflict {
+                one: "a group without ordered()",
+                other: "shard_changes()",
+            })
+        } else if self.keys_at_once > 1 {
+            Err(GroupError::KeysWithoutOrder)
+        } else if self.is_responder {
+            Ok(GroupKind::Responders)
+        } else {
+            Ok(GroupKind::Shared)
         }
+    }
+
+    fn wanted(&self) -> Result<ConfigureGroup, SubscribeError> {
+        let dead_letters = match &self.dead_letters {
+            Some((stream, attempts)) => Some((StreamName::new(stream)?, *attempts)),
+            None => None,
+        };
+        Ok(ConfigureGroup {
+            stream: StreamName::new(&self.subscribe.stream)?,
+            group: SubscriptionName::new(&self.group).map_err(|_| GroupError::Name {
+                name: self.group.clone(),
+            })?,
+            resumes: false,
+            is_ordered: self.is_ordered,
+            dead_letters,
+        })
     }
 
     async fn open_once(&self) -> Result<Member, SubscribeError> {
         let client = &self.subscribe.client;
-        let stream = StreamName::new(&self.subscribe.stream)?;
-        let group = SubscriptionName::new(&self.group).map_err(|_| GroupError::Name {
-            name: self.group.clone(),
-        })?;
-        let layout = client.links().describe(&stream).await?;
+        let wanted = self.wanted()?;
+        let layout = client.links().describe(&wanted.stream).await?;
         let shards = layout.shards();
         let routes = Route::to_shards(client.links(), &layout.metadata);
-        let dead_letters = match &self.dead_letters {
-            Some((target, _)) => Some(DeadLetters::open(client, target, &stream, &group).await?),
-            None => None,
-        };
+        let group = configure(client, &routes[0], &wanted).await?;
+        let kind = self.kind(&group)?;
         let settings = Settings {
-            is_ordered: self.is_ordered,
+            is_ordered: kind == GroupKind::Ordered,
             keys_at_once: self.keys_at_once,
             waits_for_deliver_at: self.waits_for_deliver_at,
             reports_shards: self.reports_shards,
             max_in_flight: self.max_in_flight,
-            max_attempts: self.dead_letters.as_ref().map(|(_, attempts)| *attempts),
+            group,
             ack_timeout: self.ack_timeout,
             session_timeout: self.session_timeout,
             close_timeout: client.delivery_timeout(),
         };
-        let shared = Arc::new(Shared::new(
-            State::new(settings, shards),
-            shards,
-            self.kind(),
-            dead_letters,
-        ));
+        let shared = Arc::new(Shared::new(State::new(settings, shards), shards, kind));
         // From here on, dropping the member ends its tasks.
         let member = Member::new(shared.clone());
         let params = JoinParams {
             links: client.links().clone(),
-            stream,
+            stream: wanted.stream.clone(),
             layout: watch::Sender::new(Arc::new(layout)),
             first_shards: shards,
-            group,
-            kind: self.kind(),
+            group: wanted.group.clone(),
+            kind,
             member: MemberId(rand::random()),
             start: self.subscribe.start.unwrap_or(Start::Earliest).into(),
             policy: self.subscribe.policy,
             window: self.subscribe.window,
             settings,
+            wanted,
             delivery_timeout: client.delivery_timeout(),
         };
         tasks::start(shared, params, routes).await?;

@@ -5,9 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use felix_wire::{ErrorCode, ErrorKind, GroupKind, Nanos, is_within_retention};
-use jiff::Timestamp;
 
-use super::dead_letter::Cause;
 use super::deliver_at::{MAX_POSTPONEMENT, delay_within_retention, time_until};
 use super::settle_error::{self, SettleError};
 use super::shared::Shared;
@@ -15,13 +13,9 @@ use super::state::{JobKey, Postponing, Request, Started, Verdict};
 use crate::error::debug_is_display;
 use crate::record::{self, Payload, Received};
 
-/// The reasons in dead letters for which the program has given none.
-const NACKED: &str = "the job was nacked without a reason";
+/// The reasons for failures that the program has not reported.
 const DROPPED: &str = "the job was dropped without being settled";
 const PANICKED: &str = "the job's handler panicked";
-pub(super) const TIMED_OUT: &str = "the job exceeded its ack timeout";
-pub(super) const UNREPORTED: &str =
-    "the last attempt left no reason: its member may have crashed, or failed to publish the dead letter";
 
 /// A record that this member has to process. No method waits: the member's tasks send the outcome, and send it again after a lost
 /// connection. [`Member::close`](crate::Member::close) waits until it is stored.
@@ -111,40 +105,39 @@ impl Job {
         self.settle(Verdict::Ack);
     }
 
-    /// Reports a failure. The record is redelivered after a delay that grows with its attempts from 1 s to 1 min.
+    /// Reports a failure. The record is redelivered after the group's backoff, which by default grows from 1 s to 1 min.
     pub fn nack(mut self) {
-        self.fail(None, NACKED);
+        self.fail(None, None);
     }
 
-    /// Reports a failure like [`nack`](Self::nack). If this was the record's last attempt, its
-    /// [dead letter](crate::GroupBuilder::dead_letters) gets up to 400 bytes of `reason`.
+    /// Reports a failure like [`nack`](Self::nack). `felix groups show` prints the `reason`. If this was the record's last attempt, its
+    /// [dead letter](crate::GroupBuilder::dead_letters) gets up to 400 bytes of it.
     pub fn nack_with_reason(mut self, reason: &str) {
-        self.fail(None, reason);
+        self.fail(None, Some(reason));
     }
 
     /// Reports a failure. The record is redelivered after `delay`, which may be zero. If the stream's retention would have removed it
     /// by then, it comes earlier: when it has reached nine tenths of the retention's age.
-    pub fn nack_after(self, delay: Duration) {
-        self.nack_after_with_reason(delay, NACKED);
+    pub fn nack_after(mut self, delay: Duration) {
+        self.fail(Some(self.within_retention(delay)), None);
     }
 
     /// Reports a failure with the delay of [`nack_after`](Self::nack_after), and the reason of
     /// [`nack_with_reason`](Self::nack_with_reason).
-    pub fn nack_after_with_reason(mut self, mut delay: Duration, reason: &str) {
-        if let Some(retention) = self.retention() {
-            delay = delay_within_retention(delay, self.age(), retention);
-        }
-        self.fail(Some(delay), reason);
+    pub fn nack_after_with_reason(mut self, delay: Duration, reason: &str) {
+        self.fail(Some(self.within_retention(delay)), Some(reason));
     }
 
-    /// Every failure that the program causes ends here. The last one is not nacked, because any member could then publish the dead
-    /// letter, and no other knows the reason.
-    fn fail(&mut self, delay: Option<Duration>, reason: &str) {
-        if self.is_last_attempt() {
-            self.become_dead_letter(self.attempt, reason);
-        } else {
-            self.settle(Verdict::Nack(delay));
+    fn fail(&mut self, delay: Option<Duration>, reason: Option<&str>) {
+        if let Some(key) = self.key.take() {
+            self.shared.update(|state| state.fail(key, delay, reason));
         }
+    }
+
+    fn within_retention(&self, delay: Duration) -> Duration {
+        self.retention().map_or(delay, |retention| {
+            delay_within_retention(delay, self.age(), retention)
+        })
     }
 
     /// Returns the record to the group at once. That does not count as a failure.
@@ -205,43 +198,16 @@ impl Job {
         })
     }
 
-    /// Makes the record a [dead letter](crate::GroupBuilder::dead_letters) at once. Its header gets up to 400 bytes of `reason`. If the
-    /// letter cannot be published, the job is nacked.
+    /// Has the broker make the record a [dead letter](crate::GroupBuilder::dead_letters) at once. Its header gets up to 400 bytes of
+    /// `reason`. If the letter cannot be stored, the job comes again.
     ///
-    /// It fails if the member has no dead-letter stream. The job is then not settled: get it back with [`SettleError::into_job`].
+    /// It fails if the group has no dead-letter stream. The job is then not settled: get it back with [`SettleError::into_job`].
     pub fn reject(mut self, reason: &str) -> Result<(), SettleError> {
-        if self.shared.dead_letters.is_none() {
+        if !self.shared.update(|state| state.has_dead_letters()) {
             return Err(SettleError::new(self, settle_error::Reason::NoDeadLetters));
         }
-        self.become_dead_letter(self.attempt, reason);
+        self.settle(Verdict::reject(self.attempt, reason));
         Ok(())
-    }
-
-    /// Publishes the record in the background. The job stays in progress meanwhile, so `max_in_flight` bounds these tasks.
-    pub(super) fn become_dead_letter(&mut self, attempts: u32, reason: &str) {
-        let Some(dead_letters) = self.shared.dead_letters.clone() else {
-            return;
-        };
-        let Some(key) = self.key.take() else { return };
-        let shared = self.shared.clone();
-        let Some(key) = shared.update(|state| state.begin_dead_letter(key)) else {
-            return;
-        };
-        let cause = Cause {
-            incarnation: shared.update(|state| state.incarnation_of(&key)),
-            attempts,
-            reason: reason.to_owned(),
-            failed_at: Timestamp::now(),
-        };
-        let record = self.record.clone();
-        dead_letters.runtime.clone().spawn(async move {
-            let verdict = if dead_letters.publish(&record, cause).await {
-                Verdict::Ack
-            } else {
-                Verdict::Nack(None)
-            };
-            shared.update(|state| state.settle(key, verdict));
-        });
     }
 
     /// Gives the job at least `time` from now before it times out. This has no effect once it has timed out.
@@ -290,7 +256,7 @@ impl Drop for Job {
             } else {
                 DROPPED
             };
-            self.fail(None, reason);
+            self.fail(None, Some(reason));
         }
     }
 }

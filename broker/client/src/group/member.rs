@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    job::{Job, UNREPORTED},
+    job::Job,
     shard_change::ShardChange,
     shared::Shared,
     state::{Next, State},
@@ -134,16 +134,14 @@ impl Member {
         ShardChange::next(&self.inner.shared).await
     }
 
-    /// The event for the program. A dead letter is published instead.
+    /// The event for the program. A job without an attempt left is rejected instead.
     fn event(&self, next: Next) -> Option<GroupEvent> {
         let shared = &self.inner.shared;
         match next {
             Next::Job(started) => Some(GroupEvent::Job(Job::new(shared.clone(), started))),
             Next::Gap(gap) => Some(GroupEvent::Gap(gap)),
-            Next::DeadLetter(started) => {
-                // The program has not seen this attempt.
-                let attempts = started.attempt - 1;
-                Job::new(shared.clone(), started).become_dead_letter(attempts, UNREPORTED);
+            Next::Exhausted(started) => {
+                shared.update(|state| state.reject_exhausted(started.key));
                 None
             }
             Next::End(_) => None,

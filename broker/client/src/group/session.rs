@@ -9,9 +9,9 @@ use std::{
 
 use felix_quic::SendStream;
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
-    JoinGroup, MAX_FRAME_BYTES, MemberId, Offset, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe,
-    SubscriptionName,
+    ConfigureGroup, ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind,
+    Incarnation, JoinGroup, MAX_FRAME_BYTES, MemberId, Offset, Owner, ShardId, SlowPolicy, Start, StreamName,
+    Subscribe, SubscriptionName,
 };
 use tokio::{
     sync::{Semaphore, oneshot, watch},
@@ -20,6 +20,7 @@ use tokio::{
 
 use super::{
     arrival::decode,
+    configure::{configure_once, is_about_leader},
     shared::Shared,
     state::{Postponing, Settings},
     writer::FrameWriter,
@@ -51,6 +52,8 @@ pub(super) struct JoinParams {
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     pub(super) settings: Settings,
+    /// What the program has asked of the group.
+    pub(super) wanted: ConfigureGroup,
     /// How long the first join may take, and how long the stream or the right to it may be missing later.
     pub(super) delivery_timeout: Duration,
 }
@@ -201,10 +204,7 @@ impl Session {
                     Err(OpenFailure::Final(error)) => return Err(error),
                     Err(OpenFailure::Broker { code, message }) => {
                         let error = SubscribeError::Refused { code, message };
-                        if !matches!(
-                            code,
-                            ErrorCode::NotLeader | ErrorCode::ShuttingDown | ErrorCode::StreamEnded
-                        ) {
+                        if !is_about_leader(code) {
                             return Err(error);
                         } else if !is_first_shard && Instant::now() >= optional_from {
                             return Ok(None);
@@ -256,9 +256,8 @@ impl Session {
         let ((joined, answer), open_route) = self.route.open(|link| self.join_at(link)).await?;
         if self.incarnation.is_some_and(|known| known != answer.incarnation) {
             self.update_layout().await?;
-            // The stream may have a stronger class now.
-            if let Some(dead_letters) = &self.shared.dead_letters {
-                dead_letters.reset();
+            if self.shard == ShardId(0) {
+                self.configure_again().await?;
             }
         }
         self.incarnation = Some(answer.incarnation);
@@ -269,6 +268,29 @@ impl Session {
         self.shared
             .update(|state| state.joined(self.index(), &answer, now));
         Ok((joined, open_route))
+    }
+
+    /// A stream that was created again has lost the settings of its groups. If it refuses them, the member goes on, and loses no job.
+    async fn configure_again(&self) -> Result<(), OpenFailure> {
+        let request = ConfigureGroup {
+            resumes: true,
+            ..self.params.wanted.clone()
+        };
+        let warn = |reason: &str| {
+            tracing::warn!(
+                reason,
+                "the new stream refuses the member's settings; it goes on with those of the group"
+            );
+        };
+        match configure_once(&self.route, &request).await {
+            Ok(settings) => self.shared.update(|state| state.replace_settings(settings)),
+            Err(OpenFailure::Broker { code, message }) if code.kind() == ErrorKind::DoNotRetry => {
+                warn(&message)
+            }
+            Err(OpenFailure::Final(error)) => warn(&error.to_string()),
+            Err(failure) => return Err(failure),
+        }
+        Ok(())
     }
 
     /// Adopts the stream's layout if it has grown. The member then starts sessions for the added shards.
@@ -408,6 +430,8 @@ impl Session {
             Frame::KeyOrder => shared.update(|state| state.begin_key_order(shard)),
             Frame::JobTerms(terms) => shared.update(|state| state.add_terms(shard, terms)),
             Frame::BeginJob(job) => shared.update(|state| state.confirm_job(shard, job)),
+            Frame::GroupSettings(settings) => shared.update(|state| state.follow_settings(settings)),
+            Frame::JobChanged(change) => shared.update(|state| state.change_job(shard, change)),
             Frame::NewHolder => shared.update(|state| state.become_holder(shard)),
             Frame::MayPostpone => shared.update(|state| state.set_postponing(shard, Postponing::Allowed)),
             Frame::PostponedLimit => shared.update(|state| state.set_postponing(shard, Postponing::AtLimit)),
@@ -426,7 +450,7 @@ fn is_about_count(code: ErrorCode) -> bool {
 }
 
 /// The failure for an `error` frame, or for a frame that has no place here.
-fn failure_of(frame: Frame) -> OpenFailure {
+pub(super) fn failure_of(frame: Frame) -> OpenFailure {
     let Frame::Error(error) = frame else {
         let reason = format!("{:?} in answer to a member", frame.kind());
         return OpenFailure::Final(SubscribeError::Damaged { reason });

@@ -32,7 +32,9 @@ pub(super) enum Reason {
     TooManyPostponed,
     #[error("until is more than 49 days away; give an earlier time, and postpone the job again then")]
     TooDistant,
-    #[error("the member has no dead-letter stream to reject a job to; open it with dead_letters")]
+    #[error(
+        "the group has no dead-letter stream to reject a job to; declare one, or open the member with dead_letters"
+    )]
     NoDeadLetters,
     #[error(
         "until is not within the stream's retention of {retention_seconds} s, which removes this record in {seconds_left} s; give an earlier time, raise retention.age, or publish the record again with deliver_at"

@@ -6,7 +6,7 @@ use felix_wire::GroupKind;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::{dead_letter::DeadLetters, state::State};
+use super::state::State;
 use crate::{
     error::{ConnectError, SubscribeError},
     lock::lock,
@@ -22,7 +22,6 @@ pub(super) struct Shared {
     pub(super) shard_changed: Notify,
     ended: CancellationToken,
     pub(super) kind: GroupKind,
-    pub(super) dead_letters: Option<Arc<DeadLetters>>,
 }
 
 struct Locked {
@@ -32,7 +31,7 @@ struct Locked {
 }
 
 impl Shared {
-    pub(super) fn new(state: State, shards: u32, kind: GroupKind, dead_letters: Option<DeadLetters>) -> Self {
+    pub(super) fn new(state: State, shards: u32, kind: GroupKind) -> Self {
         let due = (0..shards).map(|_| Arc::default()).collect();
         Self {
             locked: Mutex::new(Locked { state, due }),
@@ -40,7 +39,6 @@ impl Shared {
             shard_changed: Notify::new(),
             ended: CancellationToken::new(),
             kind,
-            dead_letters: dead_letters.map(Arc::new),
         }
     }
 

@@ -5,13 +5,13 @@
 
 mod buffer;
 mod credit;
+mod failures;
 mod gaps;
 mod handover;
 mod in_progress;
 mod isolation;
 mod key_order;
 mod key_queues;
-mod last_attempt;
 mod order;
 mod postponing;
 mod settlements;
@@ -23,7 +23,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_wire::{Incarnation, Nanos, Outcome};
+use felix_wire::{Backoff, GroupSettings, Nanos, Offset, Outcome, Reject};
 
 use crate::{
     error::{ConnectError, GroupError, SubscribeError},
@@ -59,8 +59,8 @@ pub(super) struct Settings {
     /// Whether the program is told when the member gains or loses a shard.
     pub(super) reports_shards: bool,
     pub(super) max_in_flight: usize,
-    /// A record that has failed this often is a dead letter.
-    pub(super) max_attempts: Option<u32>,
+    /// What the brokers have last told.
+    pub(super) group: GroupSettings,
     pub(super) ack_timeout: Duration,
     pub(super) session_timeout: Duration,
     /// How long a closing member waits for its acks to be stored.
@@ -82,8 +82,8 @@ impl Settings {
 #[derive(Debug)]
 pub(super) enum Next {
     Job(Started),
-    /// A job whose record has failed too often.
-    DeadLetter(Started),
+    /// A job whose record has had all its attempts. The caller passes it to [`State::reject_exhausted`].
+    Exhausted(Started),
     Gap(Gap),
     /// The member is closed, or has failed.
     End(Result<(), SubscribeError>),
@@ -116,6 +116,18 @@ pub(super) enum Verdict {
     Postpone(Instant),
     Release,
     Reply(Bytes),
+    /// The broker is to make a dead letter.
+    Reject {
+        attempts: u32,
+        reason: String,
+    },
+}
+
+impl Verdict {
+    pub(super) fn reject(attempts: u32, reason: &str) -> Self {
+        let reason = settlements::shortened(reason);
+        Self::Reject { attempts, reason }
+    }
 }
 
 /// The state of one member.
@@ -284,11 +296,8 @@ impl State {
             attempt,
             request,
         };
-        if self.settings.max_attempts == Some(attempt) {
-            self.in_progress.keep_record(&started);
-        }
-        Some(match self.settings.max_attempts {
-            Some(max_attempts) if attempt > max_attempts => Next::DeadLetter(started),
+        Some(match self.settings.group.max_attempts {
+            Some(max_attempts) if attempt > max_attempts => Next::Exhausted(started),
             _ => Next::Job(started),
         })
     }
@@ -300,16 +309,6 @@ impl State {
     /// The age at which a job's shard removes records; `None` if it has none, or has not told it.
     pub(super) fn retention_of(&self, key: &JobKey) -> Option<Duration> {
         self.shards[self.in_progress.lease(key).shard].retention
-    }
-
-    /// The incarnation of a job's shard to which its offset belongs; 0 if the shard has a later one.
-    pub(super) fn incarnation_of(&self, key: &JobKey) -> Incarnation {
-        let lease = self.in_progress.lease(key);
-        let shard = &self.shards[lease.shard];
-        if shard.epoch != lease.epoch {
-            return Incarnation::default();
-        }
-        shard.incarnation.unwrap_or_default()
     }
 
     pub(super) fn settle(&mut self, key: JobKey, verdict: Verdict) {
@@ -371,6 +370,11 @@ impl State {
             Verdict::Release => settlements.push(Outcome::Release, lease.offset, None),
             Verdict::Postpone(until) => settlements.push_until(Outcome::Postpone, lease.offset, until),
             Verdict::Reply(value) => settlements.push_reply(lease.offset, value),
+            Verdict::Reject { attempts, reason } => settlements.push_reject(Reject {
+                offset: Offset(lease.offset),
+                attempts,
+                reason,
+            }),
             Verdict::Nack(delay) => {
                 let delay_ms = self.nack_delay_ms(lease, delay);
                 self.shards[lease.shard]
@@ -380,12 +384,10 @@ impl State {
         }
     }
 
-    /// `None` stands for the group's backoff.
+    /// `None` stands for the default backoff. Another one is written out, so that a nack which is sent again has what is left of it.
     fn nack_delay_ms(&self, lease: Lease, delay: Option<Duration>) -> Option<u32> {
-        // The record only comes back to become a dead letter, which needs no delay.
-        if self.settings.max_attempts == Some(lease.attempt) {
-            return Some(0);
-        }
+        let backoff = self.settings.group.backoff;
+        let delay = delay.or_else(|| (backoff != Backoff::DEFAULT).then(|| backoff.after(lease.attempt)));
         delay.map(|delay| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX))
     }
 
@@ -429,7 +431,7 @@ impl State {
     /// Runs the timers. Returns the outcome of a closing member that gives up waiting for its shards.
     pub(super) fn tick(&mut self, now: Instant) -> Option<Result<(), SubscribeError>> {
         for lease in self.in_progress.time_out(now) {
-            self.end_lease(lease, Verdict::Nack(None));
+            self.time_out(lease);
         }
         self.release_stale(now);
         self.release_due_records(now);

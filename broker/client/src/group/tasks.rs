@@ -8,7 +8,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::job::{Job, TIMED_OUT};
 use super::session::{JoinParams, Session};
 use super::shared::Shared;
 use crate::error::{ConnectError, SubscribeError};
@@ -86,10 +85,6 @@ impl Supervisor {
             tokio::select! {
                 _ = ticks.tick() => {
                     let now = Instant::now();
-                    for started in self.shared.update(|state| state.time_out_last_attempts(now)) {
-                        let attempts = started.attempt;
-                        Job::new(self.shared.clone(), started).become_dead_letter(attempts, TIMED_OUT);
-                    }
                     if let Some(outcome) = self.shared.update(|state| state.tick(now)) {
                         break outcome;
                     }

@@ -3,6 +3,7 @@
 mod dispatch;
 mod membership;
 mod redrive;
+mod repair;
 mod session;
 
 use alloc::vec::Vec;
@@ -26,6 +27,8 @@ use super::{
 };
 use crate::cursor::{CursorId, Delivery};
 pub use redrive::{NotRedriven, Redrive};
+pub(crate) use repair::Job;
+pub use repair::{FoundJob, Repair};
 pub(crate) use session::Session;
 pub use session::{Choice, Demand, Taken, TakenJobs};
 

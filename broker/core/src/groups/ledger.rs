@@ -16,7 +16,7 @@ mod storage;
 use alloc::vec::Vec;
 use core::{mem, ops::Range, time::Duration};
 
-use felix_wire::{MemberId, Offset};
+use felix_wire::{Backoff, MemberId, Offset};
 
 pub(crate) use entry::{
     LedgerEntry, Replacement, ScheduleChanges, delay_ms, delayed_until, millis, postponed_until,
@@ -32,6 +32,7 @@ pub(crate) struct Ledger {
     runs: Runs,
     schedule: Schedule,
     storage: Storage,
+    backoff: Backoff,
 }
 
 impl Ledger {
@@ -42,6 +43,7 @@ impl Ledger {
             runs: Runs::default(),
             schedule: Schedule::default(),
             storage: Storage::new(has_log),
+            backoff: Backoff::DEFAULT,
         }
     }
 

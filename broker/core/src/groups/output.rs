@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::{ops::Range, time::Duration};
 
-use felix_wire::{Assignment, Batch, Cutter, Frame, Gap, GroupStatus, JobBatch, Jobs, Offset};
+use felix_wire::{Assignment, Batch, Cutter, Frame, Gap, GroupStatus, JobBatch, JobChanged, Jobs, Offset};
 
 use crate::transactions::AwaitedTransaction;
 
@@ -87,6 +87,7 @@ pub(crate) struct Frames {
     pub(crate) jobs: Vec<Dispatched>,
     /// The response to a `fetch isolated`.
     pub(crate) fetched: Option<Vec<Dispatched>>,
+    pub(crate) changes: Vec<JobChanged>,
     pub(crate) status: Option<GroupStatus>,
 }
 
@@ -100,6 +101,7 @@ impl MemberOutput {
             && frames.gap.is_none()
             && frames.jobs.is_empty()
             && frames.fetched.is_none()
+            && frames.changes.is_empty()
             && frames.status.is_none()
     }
 
@@ -137,8 +139,10 @@ impl MemberOutput {
         let [opening_gap, gap] = [frames.opening_gap, frames.gap].map(|gap| gap.map(Frame::Gap));
         let assignment = frames.assignment.map(Frame::Assignment);
         let status = frames.status.map(Frame::GroupStatus);
-        let rest = [opening_gap, gap, jobs, fetched, status].into_iter().flatten();
-        assignment.into_iter().chain(frames.notices).chain(rest)
+        let rest = [opening_gap, gap, jobs, fetched].into_iter().flatten();
+        let changes = frames.changes.into_iter().map(Frame::JobChanged);
+        let first = assignment.into_iter().chain(frames.notices);
+        first.chain(rest).chain(changes).chain(status)
     }
 }
 

@@ -352,7 +352,7 @@ impl GroupAccess<'_> {
             .ok()?
     }
 
-    fn on_frame<T>(
+    pub(super) fn on_frame<T>(
         &mut self,
         consumer: &Consumer,
         handle: impl FnOnce(&mut Session<'_>, &mut Context<'_>) -> Result<T, GroupRefusal>,

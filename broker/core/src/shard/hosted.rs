@@ -5,7 +5,7 @@
 
 use core::ops::Range;
 
-use felix_wire::{Batch, JoinGroup, Offset};
+use felix_wire::{JoinGroup, Offset};
 
 use super::GroupAccess;
 use crate::groups::{Consumer, ConsumerId, Demand, GroupRefusal, MemberProgress, Taken};
@@ -58,13 +58,6 @@ impl GroupAccess<'_> {
             group.session(consumer).lose(offsets)?;
             group.dispatch(context);
             Ok(())
-        })
-    }
-
-    /// The batch with the unacknowledged record at `offset`, if the group has that in memory.
-    pub fn kept_batch(&mut self, consumer: &Consumer, offset: Offset) -> Result<Option<Batch>, GroupRefusal> {
-        self.with_group(&consumer.group, |group, _| {
-            Ok(group.session(consumer).kept_batch(offset))
         })
     }
 }

@@ -4,7 +4,6 @@
 mod acceptances;
 mod added_partitions;
 mod changes;
-mod dead_letters;
 pub(crate) mod home;
 mod markers;
 mod migration;
@@ -30,7 +29,6 @@ use felix_broker_service::{
 use felix_kafka_protocol::ErrorCode;
 use felix_wire::ShardId;
 use tokio::{
-    sync::Semaphore,
     task::{JoinSet, spawn_blocking},
     time::sleep,
 };
@@ -38,7 +36,6 @@ use tokio::{
 use crate::metrics::KafkaMetrics;
 use markers::MarkerSender;
 
-pub(crate) use dead_letters::push_record;
 pub(crate) use state::{CoordinatorState, namespace_of};
 pub(crate) use topics::CatalogueTopics;
 pub(crate) use transactions::shard_producer;
@@ -59,8 +56,6 @@ pub struct Coordinator {
     markers: Arc<MarkerSender>,
     next_connection: AtomicU64,
     acceptances: acceptances::Acceptances,
-    /// For the batches of dead letters that are on their way to other brokers.
-    dead_letters: Semaphore,
 }
 
 impl Coordinator {
@@ -73,7 +68,6 @@ impl Coordinator {
             loaded: ArcSwapOption::empty(),
             acceptances: acceptances::Acceptances::default(),
             next_connection: AtomicU64::new(1),
-            dead_letters: Semaphore::new(dead_letters::MAX_IN_FLIGHT),
         }
     }
 

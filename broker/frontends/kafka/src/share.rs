@@ -3,7 +3,6 @@
 mod acknowledge;
 mod acquire;
 mod creation;
-mod dead_letters;
 mod describe;
 mod fetch;
 mod heartbeat;

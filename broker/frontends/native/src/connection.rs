@@ -13,12 +13,15 @@ use felix_broker_service::{
     sockets::FIRST_STREAMS,
 };
 use felix_quic::{Connection, RecvStream, SendStream, wake_affinity};
-use felix_wire::{ErrorCode, Frame, Get, JoinGroup, MAX_REQUEST_BYTES, OpenChannel, OpenPublish, Subscribe};
+use felix_wire::{
+    ConfigureGroup, ErrorCode, Frame, Get, JoinGroup, MAX_REQUEST_BYTES, OpenChannel, OpenPublish, Subscribe,
+};
 use futures::future::BoxFuture;
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
+    configure_group,
     connections::ConnectionState,
     control::{displaced, handshake, out_of_place},
     forward::{ForwardRequest, Forwarded, Relays, forward_stream},
@@ -198,6 +201,10 @@ impl StreamTask {
             .await;
     }
 
+    async fn configure_group(self, request: ConfigureGroup, mut stream: ClientStream) {
+        configure_group::serve(&self.context, &self.caller, &request, &mut stream).await;
+    }
+
     async fn get(self, request: Get, mut stream: ClientStream) {
         get::serve(&self.context, &self.caller, &request, &mut stream).await;
     }
@@ -231,6 +238,10 @@ impl StreamTask {
         recv: &mut RecvStream,
     ) -> Result<bool, RequestError> {
         if self.context.cluster().is_none() {
+            return Ok(false);
+        }
+        // A leader of the last release would close the connection at this frame.
+        if matches!(first, Frame::ConfigureGroup(_)) && !self.context.catalogue().current().is_finalized() {
             return Ok(false);
         }
         let Some(request) = OpenRequest::of(first) else {
@@ -305,6 +316,10 @@ impl StreamTask {
             }
             Ok(Some(Frame::JoinGroup(request))) => {
                 let serving = self.join(request, ClientStream { send, reader });
+                return Some(Box::pin(serving.in_current_span()));
+            }
+            Ok(Some(Frame::ConfigureGroup(request))) => {
+                let serving = self.configure_group(request, ClientStream { send, reader });
                 return Some(Box::pin(serving.in_current_span()));
             }
             Ok(Some(Frame::Get(request))) => {

@@ -12,9 +12,10 @@ use felix_broker_service::{
 };
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_CHANNELS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, Frame, FrameKind,
-    GoAway, GrownMetadata, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, Partitioner,
-    REQUIRED_FEATURES, RenewToken, VERSION, Welcome, has_required_features,
+    ErrorCode, FEATURE_CHANNELS, FEATURE_GROUP_SETTINGS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS,
+    FEATURE_ROUTES, Frame, FrameKind, GoAway, GrownMetadata, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES,
+    Metadata, MetadataRequest, Partitioner, REQUIRED_FEATURES, RenewToken, VERSION, Welcome,
+    has_required_features,
 };
 use tokio::time;
 
@@ -65,8 +66,12 @@ pub(super) async fn handshake(
         None => context.cluster(),
     };
     let of_cluster = cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS);
-    let features =
-        hello.features & (REQUIRED_FEATURES | FEATURE_CHANNELS | FEATURE_KAFKA_PAYLOADS | of_cluster);
+    let features = hello.features
+        & (REQUIRED_FEATURES
+            | FEATURE_CHANNELS
+            | FEATURE_GROUP_SETTINGS
+            | FEATURE_KAFKA_PAYLOADS
+            | of_cluster);
     let welcome = Frame::Welcome(Welcome {
         version,
         features,

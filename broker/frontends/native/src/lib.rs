@@ -1,6 +1,7 @@
 //! Serves Felix's clients: their connections, and one task for each QUIC stream on which they publish or subscribe.
 
 mod commit;
+mod configure_group;
 mod connection;
 mod connections;
 mod control;

@@ -12,7 +12,7 @@ use felix_broker_service::{
     access::{Action, Consumer, Detail, authorize_consumer},
     groups::GroupMember,
 };
-use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
+use felix_wire::{ErrorCode, FEATURE_GROUP_SETTINGS, Frame, GroupJoined, GroupKind, JoinGroup, Reply};
 use futures::future::OptionFuture;
 
 use crate::{
@@ -41,6 +41,23 @@ pub(crate) async fn serve(
     end(&context, &mut quic_stream, ending).await;
 }
 
+/// Refuses a client that would ignore the attempts which its group declares, and so retry jobs for ever or write other dead letters.
+fn check_client(context: &BrokerContext, caller: &Caller, request: &JoinGroup) -> Result<(), RequestError> {
+    let catalogue = context.catalogue().current();
+    let settings = catalogue.group_settings(request.subscribe.stream.as_str(), request.group.as_str());
+    if caller.features & FEATURE_GROUP_SETTINGS != 0
+        || !settings.is_declared
+        || settings.max_attempts.is_none()
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "the group {} declares maxAttempts, which this client does not obey; upgrade the client to 0.8.0 or later",
+        request.group
+    );
+    Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
+}
+
 /// Joins the group and serves the member until it ends. Fails if it cannot join.
 async fn join_and_serve(
     context: &BrokerContext,
@@ -67,6 +84,7 @@ async fn join_and_serve(
         resumes: request.resumes,
     };
     Box::pin(authorize_consumer(context, &grant, &stream, &shard, consumer)).await?;
+    check_client(context, &caller, request)?;
     grant.show(Detail::Member(request.group.clone(), request.member));
     let lane = caller.connection.lane.index;
     let member = tokio::select! {

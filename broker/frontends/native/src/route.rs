@@ -29,7 +29,7 @@ pub(crate) struct OpenRequest<'a> {
 }
 
 impl<'a> OpenRequest<'a> {
-    /// `None` if the frame opens no publisher, requester, subscription or member, and is no get.
+    /// `None` if the frame opens no publisher, requester, subscription or member, and is no request for one shard.
     pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
         if let Frame::OpenPublish(open) = first {
             Some(Self::to_publish(open, false))
@@ -41,6 +41,15 @@ impl<'a> OpenRequest<'a> {
             Some(Self::to_subscribe(open))
         } else if let Frame::JoinGroup(join) = first {
             Some(Self::to_subscribe(&join.subscribe))
+        } else if let Frame::ConfigureGroup(request) = first {
+            Some(Self {
+                stream: &request.stream,
+                shard: ShardId(0),
+                role: Role::Subscribe,
+                is_requester: false,
+                incarnation: Incarnation(0),
+                shards: 0,
+            })
         } else if let Frame::Get(get) = first {
             Some(Self {
                 stream: &get.stream,

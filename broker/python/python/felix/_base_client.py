@@ -194,7 +194,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         Args:
             start: Where the group begins if it is new, by default at "earliest". `policy` and `window_bytes` also count only
                 then; see `subscribe`.
-            ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
+            ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must
+                set this, unless the group is declared as ordered.
             keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but
                 never two with the same key. Records without a key count as one key. A job that fails holds up only its key.
             wait_for_deliver_at: With `ordered`, a record holds up its shard until its `deliver_at`, or with `keys_at_once` only
@@ -203,8 +204,9 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
                 only those in progress count.
             ack_timeout: How long a job may take before it counts as failed, from when the program gets it.
             session_timeout: How long the brokers wait for a heartbeat before they give the member's records to others.
-            dead_letters: The stream to which a record is published after it has failed `max_attempts` times. Without the two,
-                a failing record is redelivered for ever. It must not be compacted, nor of a weaker class than `stream`.
+            dead_letters: The stream to which the broker copies a record that has failed `max_attempts` times. It must not be
+                compacted, nor of a weaker class than `stream`. The group stores the two for all its members. If it has
+                none, a failing record is redelivered for ever.
             on_gap: Is called with each gap. Only one member is told. Without it, a gap raises `GapError`.
             on_gain: With `ordered`, is called with the number of a shard before the member begins its jobs. It runs inside
                 `receive` or the loop, and asyncio awaits its result. If it raises, the next `receive` calls it again.

@@ -231,10 +231,8 @@ async def _close_member(
     try:
         await wait(member.close(), timeout)
     except WaitTimeoutError:
-        if jobs and _fail_jobs(jobs, cause):
-            # Leaving would release a job whose dead letter is still being published.
-            with suppress(FelixError):
-                await wait(member.close(), (leaving.left() or 0) / 2)
+        if jobs:
+            _fail_jobs(jobs, cause)
         # Otherwise the brokers would keep the jobs until the session expires, and then take the member for a crashed one.
         member.leave_after(0)
         with suppress(FelixError):
@@ -242,13 +240,14 @@ async def _close_member(
         raise
 
 
-def _fail_jobs(jobs: Jobs, cause: BaseException | None) -> bool:
-    """Nacks the jobs that an error has left unsettled, and returns whether there were any. A release counts no attempt, so a job
-    that always raises would end its workers for ever."""
+def _fail_jobs(jobs: Jobs, cause: BaseException | None) -> None:
+    """Nacks the jobs that an error has left unsettled. A release counts no attempt, so a job that always raises would end its
+    workers for ever."""
     if not isinstance(cause, Exception) or isinstance(cause, WaitTimeoutError):
-        return False
-    nacked = [job._fail_outside_block(cause) for reference in jobs.valuerefs() if (job := reference()) is not None]
-    return any(nacked)
+        return
+    for reference in jobs.valuerefs():
+        if (job := reference()) is not None:
+            job._fail_outside_block(cause)
 
 
 def when_collected(owner: object, action: Callable[[], None]) -> None:

@@ -107,9 +107,10 @@ class Job:
     async def __aexit__(self, kind: object, error: BaseException | None = None, *_: object) -> None:
         self.__exit__(kind, error)
 
-    def _fail_outside_block(self, error: Exception) -> bool:
-        """Returns whether that has settled it. A job whose `with` block still runs has not caused the error."""
-        return not self._is_in_block and self._native.nack(None, _reason_text(error))
+    def _fail_outside_block(self, error: Exception) -> None:
+        """A job whose `with` block still runs has not caused the error."""
+        if not self._is_in_block:
+            self._native.nack(None, _reason_text(error))
 
     def __del__(self) -> None:
         # This runs before the lease is dropped, which may close the client and would wait for this job.

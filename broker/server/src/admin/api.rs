@@ -13,6 +13,7 @@ mod groups;
 mod jobs;
 mod limits;
 mod records;
+mod repairs;
 mod restores;
 mod shards;
 mod share_groups;
@@ -126,6 +127,10 @@ pub(crate) fn router(
         .route(
             "/api/v1/streams/{name}/groups/{group}/redrive",
             post(groups::redrive),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/repair",
+            post(repairs::repair),
         )
         .route(
             "/api/v1/streams/{name}/groups/{group}/unfinished",

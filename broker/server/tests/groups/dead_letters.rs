@@ -6,6 +6,7 @@ use felix_broker::{EmbeddedBroker, FullStreamSpec, StreamClass, StreamSpec};
 use felix_client::{
     Client, DEAD_LETTER_HEADER, Delivery, Member, Nanos, Received, Record, Start, Subscription,
 };
+use felix_wire::shard_of_key;
 use serde_json::{Value, json};
 
 use super::{
@@ -15,10 +16,14 @@ use super::{
 use crate::support::{
     STREAM, client_of,
     compression::{KINDS, assert_compressed, compressed_broker},
-    next, number_of, numbered, publish, within,
+    next, number_of, numbered, publish, until_metric, within,
 };
 
 const DEAD: &str = "orders-dead";
+
+fn series(what: &str) -> String {
+    format!(r#"felix_group_{what}_total{{stream="{STREAM}",group="billing"}}"#)
+}
 
 fn of_class(class: StreamClass) -> StreamSpec {
     StreamSpec {
@@ -173,26 +178,80 @@ async fn a_record_stays_in_its_group_until_its_dead_letter_is_stored() {
     publish(&client, 0..1, 8).await;
     next_job(&member).await.nack();
     let take = async {
-        // A member without the setting sees the attempt that the failed publishing adds. It pauses, so that the first gets a turn.
-        let mut attempt = 0;
-        while attempt <= 2 {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            let other = open(member_of(&client, "billing")).await;
-            let job = next_job(&other).await;
-            attempt = job.attempt();
-            job.release();
-            other.close().await.unwrap();
-        }
-        // With other shards, the member needs a new publisher too.
-        let mut spec = StreamSpec::memory();
-        spec.shards += 1;
-        broker.create_stream(DEAD, spec).await.unwrap();
+        until_metric(&broker, &series("dead_letter_failures"), |count| count > 0).await;
+        broker.create_stream(DEAD, StreamSpec::memory()).await.unwrap();
         next_letter(&mut from_the_start(&client, DEAD).await).await.0
     };
     tokio::select! {
         event = member.next() => panic!("{event:?}"),
         letter = within(take) => assert_eq!(number_of(&letter.value), 0),
     }
+}
+
+#[tokio::test]
+async fn the_settings_of_the_latest_member_hold_for_those_that_give_none() {
+    let (broker, client) = start(StreamClass::Durable, 1).await;
+    put(&broker, DEAD, json!({"class": "durable"})).await;
+    let running = open(member_of(&client, "billing")).await;
+    until_metric(&broker, &series("dead_letters"), |count| count == 0).await;
+    publish(&client, 0..1, 8).await;
+    let job = next_job(&running).await.reject("bad").unwrap_err().into_job();
+    for max_attempts in [9, 1] {
+        let other = open(member_of(&client, "billing").dead_letters(DEAD, max_attempts)).await;
+        within(other.close()).await.unwrap();
+    }
+    // The shard tells a running member with its next status.
+    within(async {
+        while !job.is_last_attempt() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    job.nack_with_reason("running");
+    within(running.close()).await.unwrap();
+    let later = open(member_of(&client, "billing")).await;
+    publish(&client, 1..2, 8).await;
+    next_job(&later).await.nack_with_reason("later");
+    let mut letters = from_the_start(&client, DEAD).await;
+    for reason in ["running", "later"] {
+        assert_eq!(next_letter(&mut letters).await.1["reason"], reason);
+    }
+    until_metric(&broker, &series("dead_letters"), |count| count == 2).await;
+}
+
+#[tokio::test]
+async fn a_slow_shard_holds_up_no_letter_of_another() {
+    const SLOW_JOBS: usize = 200;
+    let (broker, client) = start(StreamClass::Memory, 1).await;
+    let limited = json!({"class": "memory", "shards": 2, "publishBytesPerSecond": 40_000});
+    put(&broker, DEAD, limited).await;
+    let mut keys = (0..).map(|number| format!("key-{number}"));
+    let [slow, quick] = [0, 1].map(|shard| {
+        keys.find(|key| shard_of_key(key.as_bytes(), 2).0 == shard)
+            .unwrap()
+    });
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    for key in std::iter::repeat_n(&slow, SLOW_JOBS).chain([&quick]) {
+        let ack = publisher
+            .send(Record::new(vec![7; 10_000]).key(key.clone()))
+            .await;
+        within(ack.unwrap()).await.unwrap();
+    }
+    let member = open(
+        member_of(&client, "billing")
+            .start(Start::Earliest)
+            .dead_letters(DEAD, 1),
+    )
+    .await;
+    for _ in 0..=SLOW_JOBS {
+        next_job(&member).await.nack();
+    }
+    let mut letters = from_the_start(&client, DEAD).await;
+    let mut earlier = 0;
+    while next_letter(&mut letters).await.0.shard == 0 {
+        earlier += 1;
+    }
+    assert!(earlier < SLOW_JOBS / 2, "{earlier}");
 }
 
 /// The streams that could lose the dead letters of a durable stream, each with the remedy.
@@ -221,7 +280,6 @@ async fn reject_until_it_comes_again(client: &Client, member: &Member) {
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
     let record = Record::new(numbered(7, 8)).key("k");
     within(publisher.send(record).await.unwrap()).await.unwrap();
-    // The first letter may fail only because the publisher finds a new stream.
     for attempt in [1, 2] {
         let job = next_job(member).await;
         assert_eq!(number_and_attempt(&job), (7, attempt));
@@ -267,5 +325,9 @@ async fn a_job_stays_if_its_own_stream_has_become_stronger_than_that_of_its_dead
         matches!(event, Some(felix_client::GroupEvent::Gap(_))),
         "{event:?}"
     );
-    reject_until_it_comes_again(&client, &member).await;
+    // The new stream has no settings, and refuses those of the member.
+    publish(&client, 7..8, 8).await;
+    let job = next_job(&member).await.reject("bad").unwrap_err().into_job();
+    job.nack_after(Duration::ZERO);
+    assert_eq!(number_and_attempt(&next_job(&member).await), (7, 2));
 }

@@ -31,7 +31,10 @@ async fn a_refusal_names_its_remedy_and_gives_the_job_back() {
         let error = job.postpone(SystemTime::now() + delay).unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
         let error = error.into_job().reject("hopeless").unwrap_err();
-        assert!(error.to_string().contains("open it with dead_letters"), "{error}");
+        assert!(
+            error.to_string().contains("open the member with dead_letters"),
+            "{error}"
+        );
         error.into_job().release();
         assert_eq!(number_and_attempt(&next_job(member).await), (0, 1));
     }

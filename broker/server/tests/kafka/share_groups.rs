@@ -221,11 +221,12 @@ async fn a_rejected_record_comes_again_until_its_dead_letter_is_stored() {
     delete(&mut admin, "dead").await.unwrap();
     let jobs = consumer.jobs(1).await;
     consumer.acknowledge(&jobs, REJECT).await.unwrap();
+    until(async || records(&broker, "dead_letter_failed") == 1).await;
     create(&mut admin, new_topic("dead", 1, 1)).await.unwrap();
     let jobs = consumer.jobs(1).await;
     consumer.acknowledge(&jobs, REJECT).await.unwrap();
     let outcomes = ["dead_letter_failed", "dead_letter", "given_up"];
-    assert_eq!(outcomes.map(|outcome| records(&broker, outcome)), [1, 1, 0]);
+    until(async || outcomes.map(|outcome| records(&broker, outcome)) == [1, 1, 0]).await;
 
     let client = client_of(&broker).await;
     let mut letters = within(client.subscribe("dead").start(Start::Earliest).open())
@@ -256,7 +257,7 @@ async fn a_job_that_is_too_large_for_a_dead_letter_holds_up_no_other() {
         consumer.acknowledge(some, REJECT).await.unwrap();
     }
     let outcomes = ["dead_letter", "dead_letter_failed"];
-    assert_eq!(outcomes.map(|outcome| records(&broker, outcome)), [3, 1]);
+    until(async || outcomes.map(|outcome| records(&broker, outcome)) == [3, 1]).await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_client::Delivery;
+use felix_client::{Delivery, Start};
 use kafka_protocol::records::Record;
 use serde_json::json;
 use tokio::time::timeout;
@@ -17,10 +17,11 @@ use crate::{
         member::Member,
         share_consumer::{ACCEPT, EARLIEST, REJECT, ShareConsumer, configure, counted, dead_letters},
     },
-    support::STREAM,
+    support::{STREAM, metric, next},
 };
 
 const GROUP: &str = "workers";
+const DEAD_LETTERS: &str = r#"felix_group_dead_letters_total{stream="orders",group="workers"}"#;
 
 #[tokio::test]
 async fn an_acceptance_is_not_confirmed_before_its_sync() {
@@ -76,13 +77,22 @@ async fn only_unconfirmed_records_come_again_after_a_failover() {
     cluster.stable_leaders("dead").await;
     consumer.acknowledge(&jobs[..REJECTED], REJECT).await.unwrap();
     let client = cluster[first].client().await;
-    let mut stored = client.subscribe("dead").until_end().open().await.unwrap();
+    let mut stored = client
+        .subscribe("dead")
+        .start(Start::Earliest)
+        .open()
+        .await
+        .unwrap();
     let mut letters = [0; 3];
-    while let Some(Delivery::Record(letter)) = stored.next().await.unwrap() {
+    for _ in 0..REJECTED {
+        let Delivery::Record(letter) = next(&mut stored).await else {
+            panic!("a gap")
+        };
         letters[letter.shard as usize] += 1;
     }
     assert!(!letters.contains(&0), "{letters:?}");
-    assert_eq!(letters.iter().sum::<usize>(), REJECTED);
+    let counted_letters = async || metric(&cluster[first].metrics_text().await, DEAD_LETTERS);
+    until(counted_letters, |count| *count == Some(REJECTED as u64)).await;
     consumer
         .acknowledge(&jobs[REJECTED..=REJECTED], ACCEPT)
         .await

@@ -113,6 +113,7 @@ impl RawMember {
                 match read_frame(&mut self.recv).await {
                     Frame::GroupStatus(status) if status.stored == self.settles => return,
                     Frame::GroupStatus(_)
+                    | Frame::GroupSettings(_)
                     | Frame::MayPostpone
                     | Frame::PostponedLimit
                     | Frame::AwaitedParent(_)
@@ -132,6 +133,7 @@ impl RawMember {
                 if !matches!(
                     frame,
                     Frame::GroupStatus(_)
+                        | Frame::GroupSettings(_)
                         | Frame::MayPostpone
                         | Frame::PostponedLimit
                         | Frame::Retention(_)

@@ -37,6 +37,8 @@ use crate::{
     peers::{port::PeerPort, protocol::KafkaExternal},
     shards::{
         catalogue::{Applied, CatalogueService, ClusterMember, Follower},
+        dead_letter_queue::DeadLetterQueue,
+        discarded_jobs::DiscardedJobs,
         disk_reads::DiskReads,
         key_searches::KeySearches,
         memory_account::MemoryAccount,
@@ -247,6 +249,8 @@ impl Node {
             sessions,
             disk_reads,
             readers_share: ReadersShare::default(),
+            dead_letters: DeadLetterQueue::default(),
+            discarded_jobs: DiscardedJobs::default(),
             unpacker,
             key_searches: KeySearches::new(&memory, metrics.key_search_bytes.clone(), clock),
             limits: Limits::new(Arc::clone(&metrics), clock),

@@ -1,6 +1,7 @@
 //! Renders the text of `/metrics` from the broker's counters and from its present state.
 
 mod cluster;
+mod discarded;
 mod dropped;
 mod groups;
 mod source;
@@ -26,7 +27,7 @@ use crate::{
     },
     cluster::report::ClusterGauges,
     net::{mtu::DatagramSizes, udp::Buffers},
-    shards::{memory_report::StreamMemory, storage_report::StorageReport},
+    shards::{discarded_jobs::DiscardsByGroup, memory_report::StreamMemory, storage_report::StorageReport},
     subscriptions::committed_offsets::Lag,
 };
 
@@ -63,6 +64,7 @@ pub(crate) struct Scrape {
     pub(crate) stream_series: Vec<streams::StreamSeries>,
     pub(crate) lags: Vec<Lag>,
     pub(crate) groups: Vec<groups::GroupSeries>,
+    pub(crate) discards: DiscardsByGroup,
     /// The name of each identity provider, and the seconds since its keys were fetched.
     pub(crate) key_ages: Vec<(String, u64)>,
 }
@@ -95,6 +97,7 @@ impl Metrics {
         streams::register_streams(&mut registry, &scrape.stream_series);
         register_lags(&mut registry, &scrape.lags);
         groups::register_groups(&mut registry, &scrape.groups);
+        discarded::register_discarded(&mut registry, &scrape.discards, &scrape.groups);
         register_access(&mut registry, &scrape.access, &scrape.key_ages);
         cluster::register_cluster(&mut registry, &self.cluster, &scrape.cluster);
         storage::register_storage(&mut registry, &self.log, &scrape.storage);
@@ -305,6 +308,7 @@ mod tests {
                 records: 3,
             }],
             groups: vec![groups::GroupSeries::new("orders", "billing")],
+            discards: DiscardsByGroup::new(),
             stream_series: vec![streams::StreamSeries {
                 oldest_id_age: Some(16),
                 ..streams::StreamSeries::default()

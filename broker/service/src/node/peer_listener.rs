@@ -30,9 +30,10 @@ use crate::{
             PeerStream, Response, SHORT_TIMEOUT,
         },
         replication::LinkReader,
-        requests::{CountFullyReplicated, PeerRequest, Request, RoomQuery},
+        requests::{CountFullyReplicated, PeerRequest, PublishDeadLetters, Request, RoomQuery},
     },
     service,
+    service::peers::Serve,
     subscriptions::{groups, name_recovery, named},
 };
 
@@ -333,7 +334,10 @@ impl Router {
             }
             Request::Cut(request) => request.encode(groups::ancestors::confirm_cut(context, &request).await?),
             Request::IdPage(request) => request.encode(service::growth::ids::read_page(context, &request)?),
-            Request::Kafka(request) => self.front_ends.respond_for_kafka(request).await?,
+            Request::Kafka(request) => match PublishDeadLetters::within(&request) {
+                Some(letters) => letters.encode(letters.serve(context).await?),
+                None => self.front_ends.respond_for_kafka(request).await?,
+            },
             Request::Admin(request) => service::peers::respond(context, request).await?,
             Request::AdminForShards(expected, request) => {
                 let serving = Box::pin(service::peers::respond(context, request));

@@ -1,7 +1,7 @@
 //! Lists, resets and deletes the groups, named subscriptions and records of one stream, for the admin API. The leaders of its shards do the work.
 
 use felix_admin::{
-    FirstOffset, Group, JobList, JobQuery, RedriveGroup, Redriven, Subscription, UnfinishedJobs,
+    FirstOffset, Group, JobList, JobQuery, RedriveGroup, Redriven, RepairJob, Subscription, UnfinishedJobs,
 };
 use felix_wire::{ErrorCode, ShardId, SubscriptionName};
 
@@ -11,7 +11,7 @@ use crate::{
     context::BrokerContext,
     peers::requests::{
         DeleteBefore, DeleteGroup, DeleteName, DeleteRecords, ListGroups, ListJobs, ListNames, Redrive,
-        ResetGroup, ResetTo,
+        RepairInShard, ResetGroup, ResetTo,
     },
     service::{
         group_names, job_list,
@@ -128,6 +128,23 @@ impl StreamAdmin<'_> {
             name: name.to_string(),
             request,
         };
+        request_leader(self.context, leader, &request).await
+    }
+
+    /// Changes one job of a group. The inner error says why it has not.
+    pub async fn repair(
+        self,
+        name: &SubscriptionName,
+        shard: u32,
+        request: RepairJob,
+    ) -> Result<Result<(), String>, RequestError> {
+        let request = RepairInShard {
+            stream: self.stream.name().to_string(),
+            name: name.to_string(),
+            shard,
+            request,
+        };
+        let leader = find_location(self.stream, ShardId(shard))?.broker;
         request_leader(self.context, leader, &request).await
     }
 

@@ -21,7 +21,7 @@ use crate::{
     compaction,
     net::udp_buffers,
     node::journal,
-    service::{group_names, growth, volume_size},
+    service::{dead_letters, group_names, growth, volume_size},
     shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},
 };
@@ -50,6 +50,7 @@ pub const NODE_TASKS: &[(&str, Task)] = &[
     ("groups",             |node| tick_groups(node).boxed()),
     ("declared groups",    |node| groups::declared::run(&node.context).boxed()),
     ("group names",        |node| group_names::record_running_consumers(&node.context).boxed()),
+    ("dead letters",       |node| dead_letters::run(&node.context).boxed()),
     ("control state",      |node| write_control_state(node).boxed()),
     ("backlogs",           |node| groups::backlog::run(&node.context).boxed()),
     ("failed batches",     |node| trim_failed_batches(node).boxed()),

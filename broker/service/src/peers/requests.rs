@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{
-    ClientList, FirstOffset, Group, GroupUsers, JobList, JobQuery, RedriveGroup, Redriven, Room, ShardList,
+    ClientList, FirstOffset, Group, GroupUsers, JobList, JobQuery, RedriveGroup, Redriven, RepairJob, Room, ShardList,
     Storage, Subscription, UnfinishedJobs,
 };
 use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
@@ -123,6 +123,38 @@ request!(pub(crate) StatusQuery { version: u64 } -> BrokerStatus, Request::Broke
 request!(pub(crate) CountFullyReplicated -> usize, Request::FullyReplicatedShards);
 request!(pub(crate) RoomQuery -> Room, Request::Room);
 
+/// Publishes a batch of dead letters, in Base64, in a shard that the receiver leads. The response comes with the ack.
+///
+/// It travels in [`Request::Kafka`], where a broker of 0.7.0 sends and expects it for its share groups.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PublishDeadLetters {
+    pub(crate) stream: String,
+    pub(crate) incarnation: String,
+    pub(crate) shard: u32,
+    pub(crate) producer: String,
+    pub(crate) batch: String,
+    /// Without it, the batch gets the producer's next sequence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sequence: Option<u64>,
+}
+
+impl PublishDeadLetters {
+    const VARIANT: &str = "DeadLetters";
+
+    /// `None` if the request is really one for Kafka's front end.
+    pub(crate) fn within(request: &Value) -> Option<Self> {
+        Self::deserialize(request.get(Self::VARIANT)?).ok()
+    }
+}
+
+impl PeerRequest for PublishDeadLetters {
+    type Response = ();
+
+    fn message(&self) -> Message {
+        Message(Request::Kafka(json!({ Self::VARIANT: self })))
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ExpectedShards {
     pub(crate) stream: String,
@@ -144,6 +176,8 @@ pub(crate) enum AdminRequest {
     /// The response is the number of shards that the receiver leads.
     ResetGroup(ResetGroup),
     RedriveGroup(Redrive),
+    /// Changes one job. The response may say why it has not.
+    RepairJob(RepairInShard),
     /// Like `DeleteName`, for a group. The response ends with the number of shards that the receiver leads.
     DeleteGroup(DeleteGroup),
     /// Deletes the first records of one shard.
@@ -180,6 +214,7 @@ request!(
 );
 request!(pub(crate) ResetGroupAt { stream: String, incarnation: String, name: String, offsets: BTreeMap<u32, u64> } -> (), AdminRequest::ResetGroupAt);
 request!(pub(crate) Redrive { stream: String, name: String, request: RedriveGroup } -> Redriven, AdminRequest::RedriveGroup);
+request!(pub(crate) RepairInShard { stream: String, name: String, shard: u32, request: RepairJob } -> Result<(), String>, AdminRequest::RepairJob);
 request!(pub(crate) DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
 request!(pub(crate) DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
 request!(pub(crate) ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);

@@ -4,14 +4,19 @@ use std::{ops::Range, sync::Arc};
 
 use felix_core::{Consumer, Demand, Taken};
 use felix_log::ShardState;
-use felix_wire::{Batch, MemberId, Offset, Outcome, Settlement, Start, Subscribe, SubscriptionName};
+use felix_wire::{MemberId, Offset, Outcome, Reject, Settlement, Start, Subscribe, SubscriptionName};
 use tokio::sync::Notify;
 
 use crate::{
     base::{request_error::RequestError, shutdown::Phase},
     context::BrokerContext,
-    service::reader::ShardReader,
+    service::{
+        dead_letters::{Discarded, GiveUp, discard},
+        member_settings::update_backoff,
+        reader::ShardReader,
+    },
     shards::{
+        dead_letter_queue::ShardJob,
         lookup::confirmed,
         shard::{MemberView, ShardHandle},
         size_limit::is_above_charge,
@@ -62,6 +67,7 @@ impl HostedMember {
             shard: Arc::clone(shard),
             subscribe: request.subscribe,
         };
+        update_backoff(context, stream.name(), member.view())?;
         shard.store_groups_together(context.clock).await?;
         Ok(member)
     }
@@ -124,6 +130,9 @@ impl HostedMember {
         if jobs.is_empty() {
             return Ok(());
         }
+        if outcome == Outcome::Nack {
+            update_backoff(&self.context, self.stream.name(), self.view())?;
+        }
         let settlements = Vec::from_iter(jobs.iter().map(|offsets| Settlement {
             outcome,
             from: offsets.start,
@@ -140,9 +149,22 @@ impl HostedMember {
         Ok(self.view().apply(|groups, own| groups.lose(own, offsets))?)
     }
 
-    /// See [`felix_core::GroupAccess::kept_batch`].
-    pub fn kept_batch(&self, offset: Offset) -> Result<Option<Batch>, RequestError> {
-        Ok(self.view().apply(|groups, own| groups.kept_batch(own, offset))?)
+    /// Makes a job a dead letter, or gives it up if the group has no stream for those.
+    pub fn reject(&self, reject: Reject) -> Result<Discarded, RequestError> {
+        let Some(found) = self
+            .view()
+            .apply(|groups, own| groups.reject(own, reject.offset))?
+        else {
+            return Ok(Discarded::Unchanged);
+        };
+        let job = ShardJob {
+            stream: Arc::clone(&self.stream),
+            shard_id: self.subscribe.shard,
+            shard: Arc::clone(&self.shard),
+            group: self.consumer.group.clone(),
+            found,
+        };
+        discard(&self.context, job, reject, GiveUp::Always)
     }
 
     /// Waits until no crash can undo what the member has settled.

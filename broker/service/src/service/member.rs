@@ -1,34 +1,58 @@
 //! A member of a consumer group on one shard. Its front end passes on what the worker says, and writes what a poll returns.
 
 use std::{
+    collections::VecDeque,
+    mem,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use felix_core::MemberOutput;
 use felix_log::Read;
-use felix_wire::{ErrorCode, Frame, Gap, GapReason, Generation, JoinGroup, Offset, ShardId};
-use futures::{FutureExt, future::BoxFuture};
+use felix_wire::{
+    ErrorCode, Frame, Gap, GapReason, Generation, GroupSettings, JoinGroup, Offset, Reject, ShardId,
+};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
 use parking_lot::Mutex;
-use tokio::sync::futures::Notified;
+use tokio::{
+    sync::{futures::Notified, oneshot::error::TryRecvError},
+    time::timeout,
+};
 
 use crate::{
     base::{metrics::LaneCounters, request_error::RequestError},
     context::BrokerContext,
-    service::local_shard::LocalShard,
-    shards::{shard::Membership, streams::Stream},
+    service::{
+        dead_letters::{Discarded, GiveUp, PendingLetter, discard},
+        local_shard::LocalShard,
+        member_settings::{settings_for_members, update_backoff},
+    },
+    shards::{
+        dead_letter_queue::ShardJob,
+        shard::{GroupError, Membership, ShardHandle},
+        streams::Stream,
+    },
     subscriptions::{groups, groups::ancestors::AncestorWait},
 };
+
+/// For how long a member that leaves waits for its dead letters. They are written after that too.
+const LETTERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Takes and settles the jobs of one group in one shard. Dropping it disconnects the member.
 pub struct GroupMember<'a> {
     context: &'a BrokerContext,
     membership: Membership<'a>,
+    shard: &'a Arc<ShardHandle>,
     request: &'a JoinGroup,
     /// A member keeps only its own shard in memory, not all shards of a deleted stream.
     stream: Weak<Stream>,
     counters: Arc<LaneCounters>,
     awaited_ancestor: Mutex<Option<ShardId>>,
+    /// The dead letters of the jobs that it has rejected, oldest first.
+    letters: Mutex<VecDeque<PendingLetter>>,
 }
 
 impl<'a> GroupMember<'a> {
@@ -43,10 +67,12 @@ impl<'a> GroupMember<'a> {
         Ok(Self {
             context,
             membership: groups::join(context, stream, shard, request).await?,
+            shard,
             request,
             stream: Arc::downgrade(stream),
             counters: stream.counters().of_lane(lane),
             awaited_ancestor: Mutex::default(),
+            letters: Mutex::default(),
         })
     }
 
@@ -74,6 +100,23 @@ impl<'a> GroupMember<'a> {
     /// Tells its group from a former one of the same name.
     pub const fn generation(&self) -> Generation {
         self.membership.consumer.generation
+    }
+
+    /// The settings of its group, if the catalogue has changed since the `told` ones. The group follows them from then on.
+    pub fn changed_settings(
+        &self,
+        told: Option<&GroupSettings>,
+    ) -> Result<Option<GroupSettings>, RequestError> {
+        if told.is_some_and(|told| told.version == self.context.catalogue.current().version()) {
+            return Ok(None);
+        }
+        let stream = &self.request.subscribe.stream;
+        update_backoff(self.context, stream, self.membership.view())?;
+        Ok(Some(settings_for_members(
+            self.context,
+            stream,
+            &self.request.group,
+        )))
     }
 
     /// Whether the shard keeps its records through a restart.
@@ -123,11 +166,55 @@ impl<'a> GroupMember<'a> {
             Frame::MemberOptions(options) => member.apply(|groups, own| groups.set_options(own, options)),
             Frame::BeginJob(job) => member.apply(|groups, own| groups.begin_job(own, job)),
             Frame::StuckKey(stuck) => member.apply(|groups, own| groups.set_stuck_key(own, stuck)),
+            Frame::Failure(failure) => member.apply(|groups, own| {
+                groups.note_failure(own, failure.offset, &failure.reason);
+                Ok(())
+            }),
+            Frame::Reject(reject) => return self.reject(reject),
             other => {
                 let message = format!("a {:?} frame has no place on a member's stream", other.kind());
                 return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
             }
         }?)
+    }
+
+    fn reject(&self, reject: Reject) -> Result<(), RequestError> {
+        let offset = reject.offset;
+        let found = self.membership.apply(|groups, own| {
+            groups.note_failure(own, offset, &reject.reason);
+            groups.reject(own, offset)
+        });
+        let Some(found) = found? else {
+            return Ok(());
+        };
+        let JoinGroup { group, subscribe, .. } = self.request;
+        let job = ShardJob {
+            stream: self.stream.upgrade().ok_or(GroupError::StreamEnded)?,
+            shard_id: subscribe.shard,
+            shard: Arc::clone(self.shard),
+            group: group.clone(),
+            found,
+        };
+        match discard(self.context, job, reject, GiveUp::AtLimit)? {
+            Discarded::Letter(pending) => {
+                let mut letters = self.letters.lock();
+                let is_done = |letter: &mut PendingLetter| letter.try_recv() != Err(TryRecvError::Empty);
+                while letters.pop_front_if(is_done).is_some() {}
+                letters.push_back(pending);
+            }
+            // This is the only trace of the job, so no limit applies to these lines.
+            Discarded::GivenUp => {
+                tracing::warn!(stream = %subscribe.stream, %group, shard = %subscribe.shard, %offset, "a group has given up a job");
+            }
+            Discarded::Unchanged => {}
+        }
+        Ok(())
+    }
+
+    /// Waits for the dead letters of the jobs that it has rejected, so that a program finds them once it has closed its member.
+    pub async fn until_letters_are_written(&self) {
+        let letters = mem::take(&mut *self.letters.lock());
+        timeout(LETTERS_TIMEOUT, join_all(letters)).await.ok();
     }
 
     /// Renews the member's session.

@@ -86,6 +86,7 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
         AdminRequest::CreateGroupAt(request) => request.encode(request.serve(context).await?),
         AdminRequest::ResetGroupAt(request) => request.encode(request.serve(context).await?),
         AdminRequest::RedriveGroup(request) => request.encode(request.serve(context).await?),
+        AdminRequest::RepairJob(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteGroup(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteRecords(request) => request.encode(request.serve(context).await?),
     })

@@ -458,6 +458,30 @@ def _stuck_key(body: Fields) -> Values:
     return values | {"key": body.raw(bounded(body.u8(), 0, 128, "the length of the key")).hex()}
 
 
+def _configure_group(body: Fields) -> Values:
+    values: Values = {"stream name": body.stream_name(), "group name": _subscription_name(body)} | _flags(body, "resumes", "ordered")
+    attempts = body.u32()
+    return values | {"max attempts": attempts, "dead letters": body.stream_name() if attempts else None}
+
+
+def _group_settings(body: Fields) -> Values:
+    values: Values = {"version": body.u64()} | _flags(body, "ordered", "has dead letters")
+    return values | {"max attempts": body.u32(), "first delay": body.u32(), "longest delay": body.u32()}
+
+
+def _failure(body: Fields) -> Values:
+    return {"offset": body.u64(), "reason": body.text()}
+
+
+def _reject(body: Fields) -> Values:
+    return {"offset": body.u64(), "attempts": body.u32(), "reason": body.text()}
+
+
+def _job_changed(body: Fields) -> Values:
+    values: Values = {"offset": body.u64()} | _flags(body, "finished")
+    return values | {"delay": body.u32()}
+
+
 def _no_fields(_body: Fields) -> Values:
     return {}
 
@@ -515,6 +539,8 @@ _FRAMES = {
     0x46: ("group status", _group_status),
     0x47: ("assignment", _assignment),
     0x48: ("leave group", _no_fields),
+    0x50: ("configure group", _configure_group),
+    0x53: ("reject", _reject),
     0x61: ("key order", _no_fields),
     0x62: ("job terms", _job_terms),
     0x63: ("begin job", _begin_job),
@@ -533,5 +559,8 @@ _FRAMES = {
     0x804B: ("may postpone", _no_fields),
     0x804C: ("retention", _retention),
     0x804F: ("postponed limit", _no_fields),
+    0x8051: ("group settings", _group_settings),
+    0x8052: ("failure", _failure),
+    0x8054: ("job changed", _job_changed),
     0x8060: ("member options", _member_options),
 }

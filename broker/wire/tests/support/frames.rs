@@ -527,6 +527,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         super::condition_frames::frames(),
         super::key_order_frames::frames(),
         super::channel_frames::frames(),
+        super::failed_job_frames::frames(),
     ]
     .concat()
 }

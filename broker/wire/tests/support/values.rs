@@ -29,6 +29,11 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::CloseChannel(_)
         | Frame::Evicted(_)
         | Frame::ResetChannel(_) => of_channels(frame),
+        Frame::ConfigureGroup(_)
+        | Frame::GroupSettings(_)
+        | Frame::Failure(_)
+        | Frame::Reject(_)
+        | Frame::JobChanged(_) => of_failed_jobs(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
         Frame::Waiting(waiting) => json!({ "frame": "waiting", "open for": waiting.open_ms }),
@@ -495,5 +500,44 @@ fn of_channels(frame: &Frame) -> Value {
             json!({ "frame": "reset channel", "channel": reset.channel.0, "code": reset.code.to_wire() })
         }
         other => panic!("{other:?} is no frame of channels"),
+    }
+}
+
+fn of_failed_jobs(frame: &Frame) -> Value {
+    match frame {
+        Frame::ConfigureGroup(request) => json!({
+            "frame": "configure group",
+            "stream name": request.stream.as_str(),
+            "group name": request.group.as_str(),
+            "resumes": u8::from(request.resumes),
+            "ordered": u8::from(request.is_ordered),
+            "max attempts": request.dead_letters.as_ref().map_or(0, |(_, attempts)| *attempts),
+            "dead letters": request.dead_letters.as_ref().map(|(stream, _)| stream.as_str()),
+        }),
+        Frame::GroupSettings(settings) => json!({
+            "frame": "group settings",
+            "version": settings.version,
+            "ordered": u8::from(settings.is_ordered),
+            "has dead letters": u8::from(settings.has_dead_letters),
+            "max attempts": settings.max_attempts.unwrap_or(0),
+            "first delay": settings.backoff.first_ms,
+            "longest delay": settings.backoff.max_ms,
+        }),
+        Frame::Failure(failure) => {
+            json!({ "frame": "failure", "offset": failure.offset.0, "reason": failure.reason })
+        }
+        Frame::Reject(reject) => json!({
+            "frame": "reject",
+            "offset": reject.offset.0,
+            "attempts": reject.attempts,
+            "reason": reject.reason,
+        }),
+        Frame::JobChanged(changed) => json!({
+            "frame": "job changed",
+            "offset": changed.offset.0,
+            "finished": u8::from(changed.retries_in_ms.is_none()),
+            "delay": changed.retries_in_ms.unwrap_or(0),
+        }),
+        _ => panic!("{:?} is not about failed jobs", frame.kind()),
     }
 }

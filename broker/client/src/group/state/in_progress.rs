@@ -1,12 +1,8 @@
-//! [`InProgress`]: the jobs that the program has begun and not settled, with their deadlines. Only a last attempt costs an allocation.
+//! [`InProgress`]: the jobs that the program has begun and not settled, with their deadlines.
 
 use std::time::Instant;
 
-use felix_wire::Nanos;
-
-use super::Started;
 use super::order::KeyHash;
-use crate::record::Received;
 
 /// Identifies a job until it is settled. It cannot be copied, so each job is settled once.
 #[derive(Debug)]
@@ -33,8 +29,6 @@ struct Slot {
     has_survived: bool,
     /// `None` if that is too far away for the clock.
     deadline: Option<Instant>,
-    /// The record of a running last attempt, and when it was stored. A timeout needs it for the dead letter.
-    kept: Option<Box<(Received, Nanos)>>,
 }
 
 /// The jobs that the program holds. One that has timed out keeps its slot for a late ack, but no longer counts.
@@ -85,7 +79,6 @@ impl InProgress {
             is_running: true,
             has_survived: false,
             deadline,
-            kept: None,
         };
         let Some(index) = self.free.pop() else {
             self.slots.push(slot);
@@ -118,7 +111,6 @@ impl InProgress {
     /// Returns whether the job was running.
     fn stop(&mut self, index: usize) -> bool {
         let slot = &mut self.slots[index];
-        slot.kept = None;
         let was_running = std::mem::take(&mut slot.is_running);
         if was_running {
             self.running -= 1;
@@ -127,31 +119,13 @@ impl InProgress {
         was_running
     }
 
-    pub(super) fn keep_record(&mut self, job: &Started) {
-        self.slots[job.key.0].kept = Some(Box::new((job.record.clone(), job.stored_at)));
-    }
-
-    /// Times out the overdue jobs whose records are kept, and moves their leases to new jobs without a deadline.
-    pub(super) fn take_over_overdue(&mut self, now: Instant) -> Vec<Started> {
-        let mut jobs = Vec::new();
-        for index in 0..self.slots.len() {
-            let slot = &mut self.slots[index];
-            if slot.deadline.is_some_and(|deadline| deadline <= now)
-                && let Some(kept) = slot.kept.take()
-            {
-                let (record, stored_at) = *kept;
-                let lease = slot.lease;
-                self.stop(index);
-                jobs.push(Started {
-                    key: self.insert(lease, None),
-                    record,
-                    stored_at,
-                    attempt: lease.attempt,
-                    request: None,
-                });
-            }
-        }
-        jobs
+    /// Ends the job with this record as its timeout would, if there is one.
+    pub(super) fn stop_job(&mut self, shard: usize, epoch: u32, offset: u64) -> Option<Lease> {
+        let has_record = |lease: &Lease| (lease.shard, lease.epoch, lease.offset) == (shard, epoch, offset);
+        let mut slots = self.slots.iter();
+        let index = slots.position(|slot| slot.is_running && has_record(&slot.lease))?;
+        self.stop(index);
+        Some(self.slots[index].lease)
     }
 
     /// Returns the jobs that time out now.

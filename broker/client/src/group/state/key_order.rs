@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use felix_wire::{BeginJob, Frame, JobTerms, Offset, StuckKey, backoff_after};
+use felix_wire::{BeginJob, Frame, JobTerms, Offset, Reject, StuckKey};
 
 use super::{
     Next, State, Verdict,
@@ -159,9 +159,14 @@ impl State {
             Verdict::Nack(delay) => Ending::Retry {
                 attempt: lease.attempt.saturating_add(1),
                 delay: self.nack_delay_ms(lease, *delay).map_or_else(
-                    || backoff_after(lease.attempt),
+                    || self.settings.group.backoff.after(lease.attempt),
                     |millis| Duration::from_millis(millis.into()),
                 ),
+            },
+            // The key waits until the shard says that it has stored the dead letter.
+            Verdict::Reject { .. } => Ending::Retry {
+                attempt: lease.attempt.saturating_add(1),
+                delay: Reject::DELAY,
             },
         };
         let shard = &mut self.shards[lease.shard];

@@ -263,6 +263,38 @@ impl KeyQueues {
         acknowledged.is_some()
     }
 
+    /// Drops a record that the shard has finished.
+    pub(super) fn remove_waiting(&mut self, offset: u64) {
+        // The job may have ended before the shard has sent its record again.
+        if let Some(claim) = self.claimed.get_mut(&offset) {
+            *claim = Some(Ending::Done);
+        }
+        if let Some((key, place)) = self.find_waiting(offset) {
+            let removed = self.change(key, |queue| queue.waiting.remove(place));
+            self.bytes -= removed.as_ref().map_or(0, Queued::bytes);
+        }
+    }
+
+    /// Gives a record another delay, if it waits for one.
+    pub(super) fn replace_delay(&mut self, offset: u64, delay: Duration) {
+        if let Some((key, place)) = self.find_waiting(offset) {
+            self.change(key, |queue| {
+                let queued = &mut queue.waiting[place];
+                if queued.stage < Stage::Unannounced {
+                    queued.stage = Stage::Delay(delay);
+                }
+            });
+        }
+    }
+
+    /// The key of a record, and its place among the waiting ones.
+    fn find_waiting(&self, offset: u64) -> Option<(KeyHash, usize)> {
+        self.queues.iter().find_map(|(key, queue)| {
+            let mut waiting = queue.waiting.iter();
+            Some((*key, waiting.position(|queued| queued.offset() == offset)?))
+        })
+    }
+
     fn apply(&mut self, key: KeyHash, mut queued: Queued, ending: Ending) {
         let Ending::Retry { attempt, delay } = ending else {
             self.bytes -= queued.bytes();

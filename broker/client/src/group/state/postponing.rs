@@ -105,7 +105,7 @@ impl State {
 mod tests {
     use std::time::Duration;
 
-    use felix_wire::{Frame, Generation, GroupJoined, Incarnation};
+    use felix_wire::{Frame, Generation, GroupJoined, GroupSettings, Incarnation};
 
     use super::*;
     use crate::group::state::Settings;
@@ -133,7 +133,10 @@ mod tests {
             waits_for_deliver_at: true,
             reports_shards: false,
             max_in_flight: 10,
-            max_attempts: Some(1),
+            group: GroupSettings {
+                max_attempts: Some(1),
+                ..GroupSettings::DEFAULT
+            },
             ack_timeout: SECOND,
             session_timeout: SECOND,
             close_timeout: SECOND,

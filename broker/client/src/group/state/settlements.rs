@@ -1,17 +1,27 @@
-//! [`Settlements`]: a member's acks, nacks, postponements, releases and replies for one shard. It joins them into ranges, and keeps
-//! them until the shard has stored them, because a new leader may not have them.
+//! [`Settlements`]: a member's acks, nacks, postponements, releases, rejections and replies for one shard. It joins them into ranges,
+//! and keeps them until the shard has stored them, because a new leader may not have them.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_wire::{Frame, MAX_SETTLEMENTS, Offset, Outcome, Reply, Settle, Settlement};
+use felix_wire::{
+    Failure, Frame, MAX_SETTLEMENTS, MAX_TEXT_BYTES, Offset, Outcome, Reject, Reply, Settle, Settlement,
+};
 
 /// A shard gets no credit while this many bytes wait for it to store them.
 const MAX_UNSTORED_BYTES: usize = 16 << 20;
 
 /// The shortest delay of the group's backoff.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The most reasons of failures that wait to be sent. The shard shows only a few, so further ones are left out.
+const MAX_UNSENT_REASONS: usize = 64;
+
+/// As much of a reason as a frame takes.
+pub(super) fn shortened(reason: &str) -> String {
+    reason[..reason.floor_char_boundary(MAX_TEXT_BYTES)].to_owned()
+}
 
 /// The settlements for one shard that are not stored yet.
 #[derive(Default)]
@@ -21,6 +31,9 @@ pub(super) struct Settlements {
     /// does not end too early.
     unsent_until: Vec<(Outcome, u64, Instant)>,
     unsent_replies: Vec<Reply>,
+    unsent_rejects: Vec<Reject>,
+    /// The shard does not store these.
+    unsent_reasons: Vec<Failure>,
     /// The frames that were sent on the current QUIC stream and are not stored.
     unstored: VecDeque<Sent>,
     unstored_bytes: usize,
@@ -32,6 +45,7 @@ enum Sent {
     /// With the time at which it was sent.
     Settle(Vec<Settlement>, Instant),
     Reply(Reply),
+    Reject(Reject),
 }
 
 impl Sent {
@@ -41,6 +55,7 @@ impl Sent {
             + match self {
                 Self::Settle(settlements, _) => size_of_val(&settlements[..]),
                 Self::Reply(reply) => reply.value.len(),
+                Self::Reject(reject) => reject.reason.len(),
             }
     }
 }
@@ -67,12 +82,28 @@ impl Settlements {
         self.unsent_replies.push(Reply { offset, value });
     }
 
+    pub(super) fn push_reject(&mut self, reject: Reject) {
+        self.unsent_rejects.push(reject);
+    }
+
+    pub(super) fn push_reason(&mut self, offset: u64, reason: &str) {
+        if self.unsent_reasons.len() < MAX_UNSENT_REASONS {
+            self.unsent_reasons.push(Failure {
+                offset: Offset(offset),
+                reason: shortened(reason),
+            });
+        }
+    }
+
     pub(super) fn unsent_reply_bytes(&self) -> usize {
         self.unsent_replies.iter().map(|reply| reply.value.len()).sum()
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        !self.unsent.is_empty() || !self.unsent_until.is_empty() || !self.unsent_replies.is_empty()
+        !self.unsent.is_empty()
+            || !self.unsent_until.is_empty()
+            || !self.unsent_replies.is_empty()
+            || !self.unsent_rejects.is_empty()
     }
 
     /// Whether nothing would be lost with the shard's leader. Releases and claims need no storing.
@@ -80,6 +111,7 @@ impl Settlements {
         let are_transient = |settlements: &[Settlement]| settlements.iter().all(|one| !is_lasting(one));
         let mut unstored = self.unstored.iter();
         self.unsent_replies.is_empty()
+            && self.unsent_rejects.is_empty()
             && self.unsent_until.is_empty()
             && are_transient(&self.unsent)
             && unstored.all(|sent| matches!(sent, Sent::Settle(settlements, _) if are_transient(settlements)))
@@ -98,9 +130,12 @@ impl Settlements {
                 .div_ceil(1_000_000);
             self.push(outcome, offset, Some(u32::try_from(millis).unwrap_or(u32::MAX)));
         }
+        frames.extend(self.unsent_reasons.drain(..).map(Frame::Failure));
         let known = self.unstored.len();
         self.unstored
             .extend(self.unsent_replies.drain(..).map(Sent::Reply));
+        self.unstored
+            .extend(self.unsent_rejects.drain(..).map(Sent::Reject));
         // Concurrent handlers settle out of order. The sort is stable, so the settlements of one offset keep theirs.
         self.unsent.sort_by_key(|settlement| settlement.from);
         self.unsent.dedup_by(|next, last| join(last, next));
@@ -112,6 +147,7 @@ impl Settlements {
             self.unstored_bytes += sent.bytes();
             frames.push(match sent {
                 Sent::Reply(reply) => Frame::Reply(reply.clone()),
+                Sent::Reject(reject) => Frame::Reject(reject.clone()),
                 Sent::Settle(settlements, _) => Frame::Settle(Settle {
                     settlements: settlements.clone(),
                 }),
@@ -148,12 +184,15 @@ impl Settlements {
                     self.unsent.extend(current.map(|one| aged(one, age)));
                 }
                 Sent::Reply(reply) => self.unsent_replies.push(reply),
+                // After its delay the record may have been dispatched again, but another rejection of it does no harm.
+                Sent::Reject(reject) => self.unsent_rejects.push(reject),
             }
         }
         self.unsent.extend(before.unsent);
         self.unsent.retain(is_lasting);
         self.unsent_until = before.unsent_until;
         self.unsent_replies.extend(before.unsent_replies);
+        self.unsent_rejects.extend(before.unsent_rejects);
     }
 }
 

@@ -3,6 +3,7 @@
 mod key_order;
 mod keys;
 mod real_shard;
+mod repairs;
 mod several_shards;
 mod simulation;
 mod world;
@@ -19,7 +20,7 @@ const SETTINGS: Settings = Settings {
     waits_for_deliver_at: true,
     reports_shards: false,
     max_in_flight: 1000,
-    max_attempts: None,
+    group: GroupSettings::DEFAULT,
     ack_timeout: Duration::from_secs(1),
     session_timeout: Duration::from_secs(3),
     close_timeout: Duration::from_secs(30),
@@ -327,25 +328,18 @@ fn a_job_times_out_unless_it_is_extended_and_its_late_ack_counts() {
 }
 
 #[test]
-fn a_record_is_a_dead_letter_right_after_its_last_attempt() {
-    let max_attempts = Some(2);
-    let mut world = filled(
-        Settings {
-            max_attempts,
-            ..SETTINGS
-        },
-        1,
-        1,
-    );
-    for is_dead_letter in [false, false, true] {
-        take(&mut world, 0);
-        assert_eq!(world.jobs[0].is_dead_letter, is_dead_letter);
-        world.settle(0, Verdict::Nack(None));
-        (0..2).for_each(|_| world.tick(50));
+fn a_member_keeps_the_settings_with_the_highest_version() {
+    let mut state = State::new(SETTINGS, 2);
+    for (version, has_dead_letters) in [(7, true), (6, false)] {
+        state.follow_settings(GroupSettings {
+            version,
+            has_dead_letters,
+            ..GroupSettings::DEFAULT
+        });
     }
-    world.exchange();
-    let delays = world.shards[0].settlements.iter().map(|nack| nack.delay_ms);
-    assert!(delays.eq([None, Some(0), None]));
+    assert!(state.has_dead_letters());
+    state.replace_settings(GroupSettings::DEFAULT);
+    assert!(!state.has_dead_letters());
 }
 
 #[test]

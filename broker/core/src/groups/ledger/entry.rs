@@ -104,6 +104,7 @@ impl LedgerEntry {
             runs,
             schedule,
             storage,
+            ..
         } = ledger;
         let open = ledger.position()..*next;
         let changed = runs.changes().within(&open, storage.writes_failures(runs));

@@ -12,7 +12,7 @@
 
 use core::{ops::Range, time::Duration};
 
-use felix_wire::{MemberId, Offset, backoff_after};
+use felix_wire::{Backoff, MemberId, Offset};
 
 use super::{ALL_OFFSETS, Hold, Ledger, Run, State};
 
@@ -30,7 +30,7 @@ impl Run {
     }
 
     /// The run after the loss of the member that had this hold on it.
-    fn after_loss(self, hold: Hold, now: Duration) -> Self {
+    fn after_loss(self, hold: Hold, backoff: Backoff, now: Duration) -> Self {
         if hold.is_unannounced {
             return self.with(State::Ready);
         }
@@ -39,16 +39,15 @@ impl Run {
             ..self
         };
         if hold.is_alone {
-            fail(run, None, now)
+            fail(run, backoff.after(run.attempt()), now)
         } else {
             run.with(State::Ready)
         }
     }
 }
 
-/// Counts a failure. The records become ready after `delay`, or else after the backoff.
-fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
-    let delay = delay.unwrap_or_else(|| backoff_after(run.attempt()));
+/// Counts a failure. The records become ready after `delay`.
+fn fail(run: Run, delay: Duration, now: Duration) -> Run {
     Run {
         state: if delay.is_zero() {
             State::Ready
@@ -61,6 +60,14 @@ fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
 }
 
 impl Ledger {
+    pub(crate) const fn backoff(&self) -> Backoff {
+        self.backoff
+    }
+
+    pub(crate) const fn set_backoff(&mut self, backoff: Backoff) {
+        self.backoff = backoff;
+    }
+
     /// Counts a failure of the records in `range` that the member holds. Returns when the first of their delays ends.
     pub(crate) fn nack(
         &mut self,
@@ -76,6 +83,7 @@ impl Ledger {
                 return Some(run);
             }
             // The member has survived the record, so the record needs no isolation.
+            let delay = delay.unwrap_or_else(|| self.backoff.after(run.attempt()));
             let failed = fail(Run { losses: 0, ..run }, delay, now);
             let mut hold = Hold::of(id);
             if let State::Delayed(until) = failed.state {
@@ -95,12 +103,33 @@ impl Ledger {
         first_end
     }
 
+    /// Lets the delays in `range` end after `delay` at the latest. A zero delay also ends postponements.
+    pub(crate) fn shorten_delay(&mut self, range: Range<Offset>, delay: Duration, now: Duration) {
+        let end = now + delay;
+        let has_changed = self.runs.update(range.clone(), |run| {
+            Some(run.with(match run.state {
+                State::Delayed(_) if delay.is_zero() => State::Ready,
+                State::Postponed(_) if delay.is_zero() => State::Due,
+                State::Delayed(until) => State::Delayed(until.min(end)),
+                State::Held(hold) if hold.retries_at() > end => State::Held(hold.delayed_until(end)),
+                State::Held(_) | State::Postponed(_) | State::Ready | State::Due => run.state,
+            }))
+        });
+        if has_changed {
+            self.storage.store_delay(range, delay, self.runs.changes_mut());
+        }
+    }
+
     /// Counts a loss for the records that a member holds at these offsets. Returns false if there are none.
     pub(crate) fn lose(&mut self, id: MemberId, offsets: Range<Offset>, now: Duration) -> bool {
         let held = self.runs.held_records();
         self.runs.update_held(offsets, |run, hold| {
             let is_lost = hold.member == id;
-            if is_lost { run.after_loss(hold, now) } else { run }
+            if is_lost {
+                run.after_loss(hold, self.backoff, now)
+            } else {
+                run
+            }
         });
         let has_lost = self.runs.held_records() < held;
         if has_lost {
@@ -113,22 +142,12 @@ impl Ledger {
     pub(crate) fn lose_members(&mut self, expired: &[MemberId], now: Duration) {
         self.runs.update_held(ALL_OFFSETS, |run, hold| {
             let is_lost = expired.binary_search(&hold.member).is_ok();
-            if is_lost { run.after_loss(hold, now) } else { run }
+            if is_lost {
+                run.after_loss(hold, self.backoff, now)
+            } else {
+                run
+            }
         });
         self.storage.mark_due();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_backoff_doubles_from_a_second_to_a_minute() {
-        let after = |failures| fail(Run { failures, ..Run::NEW }, None, Duration::ZERO).state;
-        assert_eq!(
-            [0, 1, 5, 6, u32::MAX].map(after),
-            [1, 2, 32, 60, 60].map(|seconds| State::Delayed(Duration::from_secs(seconds)))
-        );
     }
 }

@@ -3,7 +3,8 @@
 use core::{mem, ops::Range, time::Duration};
 
 use felix_wire::{
-    BeginJob, FetchIsolated, Frame, Gap, GroupStatus, JobTerms, MemberCredit, MemberOptions, Offset, StuckKey,
+    BeginJob, FetchIsolated, Frame, Gap, GroupStatus, JobChanged, JobTerms, MemberCredit, MemberOptions,
+    Offset, StuckKey,
 };
 
 use super::{outbox::Outbox, status::Status, unconfirmed_gap::SentGaps};
@@ -209,7 +210,7 @@ impl Connection {
         if is_all_stored {
             self.status.confirm_settle_frames();
         }
-        let deadline = if self.fetches > 0 || !self.outbox.notices().is_empty() {
+        let deadline = if self.fetches > 0 || self.outbox.has_notices() {
             Duration::ZERO
         } else {
             self.status.due_at(of_group).min(timer)
@@ -276,6 +277,10 @@ impl Connection {
         if terms != JobTerms::default() && !self.outbox.has_gap() {
             self.outbox.notify(Frame::JobTerms(JobTerms { offsets, ..terms }));
         }
+    }
+
+    pub(crate) fn tell_change(&mut self, change: JobChanged) {
+        self.outbox.tell_change(change);
     }
 
     pub(crate) fn answer_begin_job(&mut self, job: BeginJob) {

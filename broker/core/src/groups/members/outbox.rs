@@ -3,9 +3,12 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use felix_wire::{Frame, Gap, Lost, Offset, USUAL_JOBS_BYTES};
+use felix_wire::{Frame, Gap, JobChanged, Lost, Offset, USUAL_JOBS_BYTES};
 
-use crate::groups::output::{Dispatched, Frames};
+use crate::groups::{
+    MAX_UNACKNOWLEDGED,
+    output::{Dispatched, Frames},
+};
 
 /// Maximum number of batches in one `jobs` frame.
 const MAX_JOB_BATCHES: usize = 256;
@@ -16,6 +19,8 @@ pub(crate) struct Outbox {
     gap: Option<Gap>,
     /// The frames of key order and handovers, which precede the jobs.
     notices: Vec<Frame>,
+    /// These follow the jobs, because they may be about one of them.
+    changes: Vec<JobChanged>,
     /// The plain length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
     whole_bytes: usize,
     is_full: bool,
@@ -32,6 +37,11 @@ impl Outbox {
 
     pub(super) fn notices(&self) -> &[Frame] {
         &self.notices
+    }
+
+    /// Whether the task has to poll for other frames than jobs and gaps.
+    pub(super) fn has_notices(&self) -> bool {
+        !self.notices.is_empty() || !self.changes.is_empty()
     }
 
     pub(super) const fn is_full(&self) -> bool {
@@ -57,6 +67,13 @@ impl Outbox {
 
     pub(super) fn notify(&mut self, frame: Frame) {
         self.notices.push(frame);
+    }
+
+    /// A member holds no more records than the limit, so only one that rejects what it has not got reaches it.
+    pub(super) fn tell_change(&mut self, change: JobChanged) {
+        if (self.changes.len() as u64) < MAX_UNACKNOWLEDGED {
+            self.changes.push(change);
+        }
     }
 
     /// Adds the part of a gap that lies in `range`, and returns its offsets. `None` if the outbox has to be emptied first.
@@ -85,6 +102,7 @@ impl Outbox {
         frames.jobs = self.jobs;
         frames.gap = self.gap;
         frames.notices = self.notices;
+        frames.changes = self.changes;
     }
 
     /// The offsets that go back to the group if the outbox is not sent. The member is working on the records that it has claimed.

@@ -37,7 +37,6 @@ impl Coordinator {
             KafkaRequest::FelixOffsets(request) => request.encode(request.serve(self).await?),
             KafkaRequest::LastAcceptance(request) => request.encode(request.serve(self).await?),
             KafkaRequest::IsolationLease(request) => request.encode(request.serve(self).await?),
-            KafkaRequest::DeadLetters(request) => request.encode(request.serve(self).await?),
             KafkaRequest::Delete(request) => request.encode(request.serve(self).await?),
         })
     }

@@ -80,9 +80,6 @@ pub(crate) enum KafkaRequest {
     LastAcceptance(LastAcceptance),
     /// Asks the coordinator whether a broker may give a share consumer isolated records. The response is `null` for an unknown member.
     IsolationLease(LeaseIsolation),
-    /// Has the leader of a shard publish a batch of dead letters, in Base64. The sender has checked the consumer's right. No other
-    /// batch of this producer is on its way.
-    DeadLetters(PublishDeadLetters),
 }
 
 request!(pub(crate) ExportEntries { after: String } -> Vec<(String, String)>, KafkaRequest::Entries);
@@ -99,7 +96,6 @@ request!(pub(crate) ListShareGroups(BTreeSet<String>) -> Vec<SharePosition>, Kaf
 request!(pub(crate) TranslateOffsets { stream: String, offsets: ShardOffsets } -> Vec<(u32, Option<u64>)>, KafkaRequest::FelixOffsets);
 request!(pub(crate) LastAcceptance { group: String, member: String } -> Option<Duration>, KafkaRequest::LastAcceptance);
 request!(pub(crate) LeaseIsolation { group: String, member: String, broker: u64 } -> Option<bool>, KafkaRequest::IsolationLease);
-request!(pub(crate) PublishDeadLetters { stream: String, incarnation: String, shard: u32, producer: String, batch: String } -> (), KafkaRequest::DeadLetters);
 request!(
     pub(crate) WriteMarkers { producer: String, kafka_id: i64, epoch: u16, number: u64, follows_abort: bool, kind: MarkerKind, shards: Vec<MarkedShard> }
     -> Vec<MarkerResult>, KafkaRequest::Markers

@@ -94,7 +94,7 @@ pub(super) async fn apply(
             settled.lost.clear();
         }
     }
-    outcomes.extend(settlements::carry_out(client, session, settings, decided).await);
+    outcomes.extend(settlements::carry_out(client, session, decided).await);
     if gives_back {
         for joined in session
             .partitions

@@ -152,7 +152,7 @@ async fn deliver(
     }
     drop(reserved);
     // The consumer knows nothing of these records. If their settlements are lost, they are decided again.
-    settlements::carry_out(client, session, settings, decided).await;
+    settlements::carry_out(client, session, decided).await;
 }
 
 /// The records of one partition in Kafka's format.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use felix_access::printable;
-use felix_broker_service::access::Action;
+use felix_broker_service::{access::Action, groups::check_dead_letter_stream};
 use felix_catalogue::Catalogue;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::{
     check_member_id,
     creation::{PLACEMENT_TIMEOUT, ShareGroup},
-    dead_letters, group_name, settings,
+    group_name, settings,
 };
 use crate::{
     client::Client,
@@ -142,7 +142,7 @@ pub(super) fn check_right(client: &Client, group: &SubscriptionName, topic: &str
     Ok(())
 }
 
-/// Refuses a consumer whose failed records would come again for ever. Its dead letters are published with its own rights.
+/// Refuses a consumer whose failed records would come again for ever, or that may not publish where Kafka's settings send them.
 fn check_dead_letters(
     client: &Client,
     group: &SubscriptionName,
@@ -159,16 +159,16 @@ fn check_dead_letters(
     }
     let streams = client.broker.catalogue().streams();
     // It may be created again in a moment, and failed records stay in the group until then.
-    let Some(letters) = streams.get(topic.as_str()) else {
+    if streams.get(topic.as_str()).is_none() {
         return Ok(());
-    };
+    }
     // The group may read its own dead letters beside its jobs.
     let sources = topics.iter().filter(|name| *name != topic.as_str());
     for jobs in sources.filter_map(|name| streams.get(name)) {
-        if let Err(reason) = dead_letters::check_stream(&jobs, &letters) {
+        if let Err(error) = check_dead_letter_stream(&client.broker, &jobs, topic.as_str()) {
             let message = format!(
-                "errors.deadletterqueue.topic.name of the share group {group}: {topic} cannot take the dead letters of {}: {reason}",
-                jobs.name()
+                "errors.deadletterqueue.topic.name of the share group {group}: {}",
+                error.message
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }

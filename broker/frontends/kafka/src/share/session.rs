@@ -19,7 +19,7 @@ use felix_kafka_protocol::{
     messages::consumer_group_heartbeat::Partition as Key,
     share::{self, Settings},
 };
-use felix_wire::{ErrorCode as FelixCode, MemberId, Offset, ProducerId, SubscriptionName};
+use felix_wire::{ErrorCode as FelixCode, MemberId, Offset, SubscriptionName};
 use futures::future::join_all;
 use tokio::{
     sync::Notify,
@@ -53,9 +53,6 @@ pub(super) struct ShareSession {
     pub(super) woken: Arc<Notify>,
     /// The next request begins with the partition after this one, so that a backlog in one does not hold up the others.
     pub(super) last_served: Option<Key>,
-    /// The producer of its dead letters. A new one for each batch would make the shards forget other producers.
-    pub(super) producer: ProducerId,
-    pub(super) dead_letters_paused_until: Instant,
     /// Set if the consumer's acknowledgements could be taken for those of other deliveries. The session ends with this request.
     pub(super) is_void: bool,
     _memory: Permit,
@@ -104,8 +101,6 @@ impl ShareSession {
             delivered_at: Instant::now(),
             woken: Arc::default(),
             last_served: None,
-            producer: ProducerId(rand::random()),
-            dead_letters_paused_until: Instant::now(),
             is_void: false,
             _memory: memory,
         })

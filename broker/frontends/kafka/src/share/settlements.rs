@@ -1,27 +1,20 @@
 //! Tells the groups what a session has decided about records, and waits until that is stored.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
-use felix_broker_service::RequestError;
+use felix_broker_service::{RequestError, groups};
 use felix_kafka_protocol::{
     ErrorCode, Refusal,
     messages::consumer_group_heartbeat::Partition as Key,
-    share::{Discarded, Reason, Settings, Settlements},
+    share::{Discarded, Reason, Settlements},
 };
-use felix_wire::{Offset, Outcome, ProducerId};
-use futures::future::join_all;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use felix_wire::{Offset, Outcome, Reject};
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use tokio::time::{sleep, timeout};
 
-use super::{
-    dead_letters::DeadLetters,
-    session::{Joined, ShareSession, count, explain, joined_in},
-};
+use super::session::{Joined, ShareSession, count, explain, joined_in};
 use crate::client::Client;
 
-/// Timeout for the dead letters of one request. The records of those that are not stored by then come again.
-const DEAD_LETTER_TIMEOUT: Duration = Duration::from_secs(3);
-/// After dead letters have failed, a session tries no others for this many times as long, so that its other jobs go on.
-const DEAD_LETTER_PAUSE_FACTOR: u32 = 9;
 /// Timeout for a sync, as in Kafka.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,27 +22,15 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn carry_out(
     client: &Client,
     session: &mut ShareSession,
-    settings: &Settings,
     decided: Vec<(Key, Settlements)>,
 ) -> Vec<(Key, Result<(), Refusal>)> {
-    let mut discarding = Discarding {
-        client,
-        settings,
-        producer: &mut session.producer,
-        paused_until: &mut session.dead_letters_paused_until,
-        deadline: Instant::now() + DEAD_LETTER_TIMEOUT,
-    };
     let mut stores = Vec::new();
     for (key, settlements) in decided {
         // The settlements are those of a member that the session had a moment ago.
         let Ok(joined) = joined_in(&session.partitions, key) else {
             continue;
         };
-        let mut settled = settle(client, joined, &settlements);
-        if settled.is_ok() && !settlements.discarded.is_empty() {
-            // Boxed, because few requests need it.
-            settled = Box::pin(discarding.discard(joined, &settlements.discarded)).await;
-        }
+        let settled = settle(client, joined, &settlements);
         stores.push(async move { (key, store(client, joined, settled, settlements).await) });
     }
     let outcomes = join_all(stores).await;
@@ -74,7 +55,7 @@ fn settle(client: &Client, joined: &Joined, settlements: &Settlements) -> Result
     metrics.count_share_records("accepted", settlements.accepted.iter().map(count).sum());
     metrics.count_share_records("released", settlements.failed.iter().map(count).sum());
     metrics.count_share_records("lost", settlements.lost.iter().map(count).sum());
-    Ok(())
+    discard(client, joined, &settlements.discarded)
 }
 
 async fn store(
@@ -116,57 +97,50 @@ async fn wait_for_next_second(client: &Client, joined: &Joined) {
     sleep(Duration::from_secs(1).saturating_sub(elapsed)).await;
 }
 
-struct Discarding<'a> {
-    client: &'a Client,
-    settings: &'a Settings,
-    producer: &'a mut ProducerId,
-    paused_until: &'a mut Instant,
-    deadline: Instant,
-}
-
-impl Discarding<'_> {
-    /// Acknowledges records only after they have become dead letters, or were reported as given up. The others fail, and come again.
-    async fn discard(&mut self, joined: &Joined, discarded: &[Discarded]) -> Result<(), RequestError> {
-        let all = Vec::from_iter(discarded.iter().map(|records| records.offsets.clone()));
-        let total: u64 = all.iter().map(count).sum();
-        let metrics = self.client.context.metrics();
-        let Some(topic) = &self.settings.dead_letters else {
-            log(joined, discarded, "a share group has given up records");
-            metrics.count_share_records("given_up", total);
-            return joined.member.settle(Outcome::Ack, &all);
-        };
-        let began = Instant::now();
-        if began < *self.paused_until {
-            metrics.count_share_records("dead_letter_failed", total);
-            return joined.member.settle(Outcome::Nack, &all);
+/// Nobody waits for the dead letters, so a slow shard of theirs does not hold up the consumer.
+fn discard(client: &Client, joined: &Joined, discarded: &[Discarded]) -> Result<(), RequestError> {
+    let mut given_up = Vec::new();
+    let mut letters = FuturesUnordered::new();
+    for records in discarded {
+        for offset in (records.offsets.start.0..records.offsets.end.0).map(Offset) {
+            let reject = Reject {
+                offset,
+                attempts: records.attempts,
+                reason: records.reason.as_str().to_owned(),
+            };
+            match joined.member.reject(reject)? {
+                groups::Discarded::Letter(pending) => letters.push(pending),
+                groups::Discarded::GivenUp => given_up.push(Discarded {
+                    offsets: offset..offset.plus(1),
+                    ..*records
+                }),
+                groups::Discarded::Unchanged => {}
+            }
         }
-        let mut letters = DeadLetters::new(self.client, joined, *self.producer);
-        let published = timeout_at(self.deadline, letters.publish(topic, discarded)).await;
-        let published = published.unwrap_or_else(|_| Err("it does not take them in time".to_owned()));
-        if published.is_err() {
-            *self.producer = ProducerId(rand::random());
-            *self.paused_until = Instant::now() + DEAD_LETTER_PAUSE_FACTOR * began.elapsed();
-        }
-        if let Some(reason) = published.err().or_else(|| letters.take_unfit()) {
-            let group = joined.member.group();
-            self.client.context.warn(
-                "dead letters",
-                format_args!("records of the share group {group} come again, because the stream {topic} has not got their dead letters: {reason}"),
-            );
-        }
-        let stored = letters.into_stored();
-        log(joined, &stored, "records of a share group became dead letters");
-        metrics.count_share_records("dead_letter", stored.len() as u64);
-        metrics.count_share_records("dead_letter_failed", total - stored.len() as u64);
-        let stored = Vec::from_iter(stored.into_iter().map(|record| record.offsets));
-        joined.member.settle(Outcome::Ack, &stored)?;
-        // A nack does not apply to the records that are acknowledged now.
-        joined.member.settle(Outcome::Nack, &all)
     }
+    log_given_up(joined, &given_up);
+    let context = Arc::clone(&client.context);
+    context
+        .metrics()
+        .count_share_records("given_up", given_up.len() as u64);
+    if !letters.is_empty() {
+        tokio::spawn(async move {
+            while let Some(written) = letters.next().await {
+                let is_stored = written.is_ok_and(|outcome| outcome.is_ok());
+                let outcome = if is_stored {
+                    "dead_letter"
+                } else {
+                    "dead_letter_failed"
+                };
+                context.metrics().count_share_records(outcome, 1);
+            }
+        });
+    }
+    Ok(())
 }
 
 /// This is the only trace of a record that is given up, so no limit applies to these lines.
-fn log(joined: &Joined, discarded: &[Discarded], message: &str) {
+fn log_given_up(joined: &Joined, discarded: &[Discarded]) {
     let mut by_reason = BTreeMap::<Reason, Vec<_>>::new();
     for records in discarded {
         by_reason
@@ -182,7 +156,7 @@ fn log(joined: &Joined, discarded: &[Discarded], message: &str) {
             shard = %reader.id(),
             offsets = %list(ranges, joined.partition.base()),
             reason = reason.as_str(),
-            "{message}"
+            "a share group has given up records"
         );
     }
 }

@@ -15,7 +15,7 @@ use felix_broker_service::{
 };
 use felix_core::{MemberOutput, WaitNotices};
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{AwaitedParent, ErrorCode, Frame, GroupKind, Retention};
+use felix_wire::{AwaitedParent, ErrorCode, Frame, GroupKind, GroupSettings, Retention};
 use tokio::{time, time::Instant};
 
 use super::poll_frames::PollFrames;
@@ -37,6 +37,8 @@ pub(super) struct MemberWriter<'a> {
     member: &'a GroupMember<'a>,
     /// The [`GroupMember::job_retention`] that the member was last told.
     retention: Option<Duration>,
+    /// The settings of the group when the catalogue was last read.
+    settings: Option<GroupSettings>,
     /// Bytes of batches that have used up credit.
     sent_bytes: u64,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
@@ -54,6 +56,7 @@ impl<'a> MemberWriter<'a> {
             connection,
             member,
             retention: None,
+            settings: None,
             sent_bytes: 0,
             is_mid_frame: false,
         }
@@ -84,6 +87,9 @@ impl<'a> MemberWriter<'a> {
                 let frame = encode(&Frame::AwaitedParent(awaited));
                 self.write(send, &mut [frame]).await?;
             }
+            if let Some(frame) = self.take_changed_settings()? {
+                self.write(send, &mut [encode(&frame)]).await?;
+            }
             if kind == GroupKind::Shared
                 && let Some(frame) = self.take_changed_retention()
             {
@@ -109,6 +115,9 @@ impl<'a> MemberWriter<'a> {
             }
             if !output.is_empty() {
                 let has_left = output.has_left;
+                if has_left {
+                    Box::pin(member.until_letters_are_written()).await;
+                }
                 self.write_output(send, output).await?;
                 if has_left {
                     return Ok(());
@@ -166,6 +175,17 @@ impl<'a> MemberWriter<'a> {
         has_changed.then_some(Frame::Retention(Retention {
             seconds: age.as_secs(),
         }))
+    }
+
+    /// The frame that tells the member the settings of its group, if it knows others. The caller has to write it.
+    fn take_changed_settings(&mut self) -> Result<Option<Frame>, RequestError> {
+        let Some(settings) = self.member.changed_settings(self.settings.as_ref())? else {
+            return Ok(None);
+        };
+        let version = settings.version;
+        let former = self.settings.replace(settings);
+        let is_known = former.is_some_and(|former| GroupSettings { version, ..former } == settings);
+        Ok((!is_known).then_some(Frame::GroupSettings(settings)))
     }
 
     /// Cuts the records and writes all frames.

@@ -107,6 +107,12 @@ metrics! {
         "Highest attempt of these records; it keeps rising while one of them fails each time";
     GROUP_POSTPONED = "gauge" "felix_group_postponed_records" ["stream, group"]
         "Records that wait for the time to which they were postponed; they do not count as lag";
+    GROUP_DEAD_LETTERS = "counter" "felix_group_dead_letters_total" ["stream, group"]
+        "Jobs that have become dead letters, from the workers of any client";
+    GROUP_DEAD_LETTER_FAILURES = "counter" "felix_group_dead_letter_failures_total" ["stream, group"]
+        "Dead letters that were not stored. Their jobs stay in the group, and come again";
+    GROUP_GIVEN_UP = "counter" "felix_group_given_up_total" ["stream, group"]
+        "Jobs that were rejected or had used up their attempts, and were acknowledged without a copy because the group has no dead-letter stream";
     GROUP_REDELIVERIES = "counter" "felix_group_redeliveries_total" ["stream, group"]
         "Records that were delivered again after a nack or the loss of a member";
     GROUP_STUCK = "gauge" "felix_group_stuck_key_records" ["stream, group"]

@@ -122,7 +122,7 @@ impl GroupSeries {
         self.waiting_shards += waiting.count() as u64;
     }
 
-    fn labels(&self) -> [(&'static str, String); 2] {
+    pub(super) fn labels(&self) -> [(&'static str, String); 2] {
         [("stream", self.stream.clone()), ("group", self.group.clone())]
     }
 

@@ -80,6 +80,9 @@ impl Node {
                 stream_series: self.stream_metrics.series(readings, context.clock.uptime()),
                 lags: committed_offsets::lags(context.catalogue.streams()),
                 groups: self.group_metrics.series(groups),
+                discards: context
+                    .discarded_jobs
+                    .of_streams(|name| catalogue.streams().contains_key(name)),
                 teams: TeamSeries::of(&catalogue, &streams),
                 transactions: TransactionSeries::of(&streams, transactions, now),
                 storage: StorageReport::of(context.catalogue.streams()),

@@ -101,3 +101,16 @@ fn a_request_for_certain_shards_has_the_bytes_of_0_6_0() {
         r#"{"AdminForShards":[{"stream":"s","shards":[0,2]},{"Names":"s"}]}"#
     );
 }
+
+#[test]
+fn dead_letters_are_read_and_sent_as_by_the_last_release() {
+    let released = include_str!("../../../../../tests/released/0.7.0/peers/Request.jsonl");
+    let line = released
+        .lines()
+        .find(|line| line.contains("DeadLetters"))
+        .unwrap();
+    let (_, sent): (u64, Value) = serde_json::from_str(line).unwrap();
+    let request = PublishDeadLetters::within(&sent["Kafka"]).unwrap();
+    assert_eq!(json!(request.message()), sent);
+    assert!(PublishDeadLetters::within(&json!({"Groups": "orders"})).is_none());
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_wire::GroupSettings;
 use proptest::prelude::*;
 
 use super::{
@@ -135,7 +136,10 @@ fn healthy_keys_that_share_a_backlog_are_not_named() {
 fn settle_no_job(max_attempts: Option<u32>, jobs: usize) -> [Vec<(u64, u32)>; 2] {
     let settings = Settings {
         ack_timeout: SECOND,
-        max_attempts,
+        group: GroupSettings {
+            max_attempts,
+            ..GroupSettings::DEFAULT
+        },
         ..BY_KEY
     };
     let mut simulation = Simulation::new(settings, false);
@@ -144,11 +148,9 @@ fn settle_no_job(max_attempts: Option<u32>, jobs: usize) -> [Vec<(u64, u32)>; 2]
     let (mut begun, mut dead_letters) = (Vec::new(), Vec::new());
     let end = simulation.now + 20 * SECOND;
     while begun.len() < jobs && simulation.now < end {
-        let next_tick = simulation.now + TICK;
-        for job in simulation.workers[0].state.time_out_last_attempts(next_tick) {
-            dead_letters.push((job.record.offset - first, job.attempt));
-            simulation.workers[0].jobs.push(job);
-            simulation.settle(0, 0, Verdict::Ack);
+        for reject in std::mem::take(&mut simulation.shard.rejected) {
+            dead_letters.push((reject.offset.0 - first, reject.attempts));
+            assert!(simulation.finish(STUCK, reject.offset.0));
         }
         simulation.work(TICK, |_| None);
         let kept = simulation.workers[0].jobs.drain(..);

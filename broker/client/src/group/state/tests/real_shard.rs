@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, time::Duration};
 use bytes::BytesMut;
 use felix_core::{
     ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig, GroupLogLimits,
-    GroupRefusal, GroupReport, Limits, MemberProgress, MemoryPressure, Publish, PublisherId, Redrive, Shard,
-    ShardConfig,
+    GroupRefusal, GroupReport, Limits, MemberProgress, MemoryPressure, Publish, PublisherId, Redrive, Repair,
+    Shard, ShardConfig,
 };
 use felix_wire::{
     Batch, BatchBuilder, Frame, Generation, GroupKind, Incarnation, IncomingBatch, JoinGroup, MemberId,
-    Nanos, Offset, Origin, ProducerEpoch, ProducerId, Reached, Sequence, ShardId, ShardSet, Start,
+    Nanos, Offset, Origin, ProducerEpoch, ProducerId, Reached, Reject, Sequence, ShardId, ShardSet, Start,
     StreamName, Subscribe, SubscriptionName, Term,
 };
 
@@ -35,6 +35,8 @@ pub(super) struct RealShard {
     woken: BTreeSet<ConsumerId>,
     tasks: u64,
     shards: u32,
+    /// The rejections that the core has taken.
+    pub(super) rejected: Vec<Reject>,
 }
 
 impl RealShard {
@@ -59,6 +61,7 @@ impl RealShard {
             woken: BTreeSet::new(),
             tasks: 0,
             shards,
+            rejected: Vec::new(),
         };
         this.shard.open_publisher(ProducerId(1), ProducerEpoch(0), false);
         this.pass(Duration::ZERO);
@@ -168,6 +171,16 @@ impl RealShard {
         left.busy.is_empty()
     }
 
+    /// Returns false if the repair has missed the job.
+    pub(super) fn repair(&mut self, offset: u64, repair: Repair) -> bool {
+        let found = self.groups(|groups| groups.find_job(&group(), Offset(offset)));
+        let repair = |found| {
+            self.groups(|groups| groups.repair(&group(), found, repair))
+                .unwrap()
+        };
+        found.unwrap().is_some_and(repair)
+    }
+
     pub(super) fn report(&self) -> GroupReport {
         self.shard.groups().reports(self.shard.tail()).next().unwrap()
     }
@@ -205,6 +218,11 @@ impl RealShard {
     #[expect(clippy::wildcard_enum_match_arm, reason = "these members send no other frame")]
     pub(super) fn handle(&mut self, task: &Task, frame: Frame) -> Result<(), GroupRefusal> {
         let own = &task.consumer;
+        if let Frame::Reject(reject) = frame {
+            let found = self.groups(|groups| groups.reject(own, reject.offset))?;
+            self.rejected.extend(found.map(|_| reject));
+            return Ok(());
+        }
         self.groups(|groups| match frame {
             Frame::MemberOptions(options) => groups.set_options(own, options),
             Frame::MemberCredit(credit) => groups.credit(own, credit),
@@ -213,6 +231,10 @@ impl RealShard {
             Frame::BeginJob(job) => groups.begin_job(own, job),
             Frame::StuckKey(stuck) => groups.set_stuck_key(own, stuck),
             Frame::LeaveGroup => groups.leave(own),
+            Frame::Failure(failure) => {
+                groups.note_failure(own, failure.offset, &failure.reason);
+                Ok(())
+            }
             other => panic!("a member has sent {other:?}"),
         })
     }

@@ -116,6 +116,13 @@ impl Simulation {
         }
     }
 
+    /// The broker acknowledges the next job of a key. Returns false if it has missed that.
+    pub(super) fn finish(&mut self, key: u8, offset: u64) -> bool {
+        self.keys.get_mut(&key).unwrap().done += 1;
+        self.must_not_repeat.insert(offset);
+        self.shard.repair(offset, felix_core::Repair::Finish)
+    }
+
     /// Replaces a member by a new one, without telling the shard.
     pub(super) fn kill(&mut self, index: usize) {
         // A session begins with the task's first poll.
@@ -150,9 +157,7 @@ impl Simulation {
             worker.has_current_state = is_gained;
             worker.state.end_shard_change(shard);
         }
-        let Some(Next::Job(job) | Next::DeadLetter(job)) =
-            worker.state.take_or_wait(&mut worker.is_waiting, self.now)
-        else {
+        let Some(Next::Job(job)) = worker.state.take_or_wait(&mut worker.is_waiting, self.now) else {
             return false;
         };
         let offset = job.record.offset;
@@ -304,6 +309,7 @@ pub(super) fn deliver(state: &mut State, shard: usize, frame: Frame, now: Instan
         Frame::KeyOrder => state.begin_key_order(shard),
         Frame::JobTerms(terms) => state.add_terms(shard, terms),
         Frame::BeginJob(job) => state.confirm_job(shard, job),
+        Frame::JobChanged(change) => state.change_job(shard, change),
         Frame::NewHolder => state.become_holder(shard),
         Frame::Assignment(assignment) => state.assign(&assignment.shards),
         other => panic!("the shard has sent {other:?}"),

@@ -59,7 +59,6 @@ pub(super) struct ModelShard {
 pub(super) struct ModelJob {
     pub(super) key: JobKey,
     pub(super) id: (usize, u64),
-    pub(super) is_dead_letter: bool,
     fetch: Option<u64>,
     deadline: Instant,
 }
@@ -145,10 +144,9 @@ impl World {
 
     /// One task of the program calls `next`, or polls its call again. Returns whether it got a job.
     pub(super) fn next(&mut self, task: usize) -> bool {
-        let (started, is_dead_letter) = match self.state.take_or_wait(&mut self.waits[task], self.now) {
-            Some(Next::Job(started)) => (started, false),
-            Some(Next::DeadLetter(started)) => (started, true),
-            None | Some(Next::Gap(_) | Next::End(_)) => return false,
+        let started = match self.state.take_or_wait(&mut self.waits[task], self.now) {
+            Some(Next::Job(started)) => started,
+            None | Some(Next::Exhausted(_) | Next::Gap(_) | Next::End(_)) => return false,
         };
         let id = (started.record.shard as usize, started.record.offset);
         let fetch = self.shards[id.0].log[id.1 as usize].fetch;
@@ -156,7 +154,6 @@ impl World {
         self.jobs.push(ModelJob {
             key: started.key,
             id,
-            is_dead_letter,
             fetch,
             deadline: self.now + self.state.settings.ack_timeout,
         });
@@ -382,7 +379,7 @@ impl ModelShard {
         } else if let Frame::Settle(settle) = frame {
             self.stream.settle_frames += 1;
             settle.settlements.into_iter().for_each(|one| self.settle(one));
-        } else if !matches!(frame, Frame::MemberOptions(_)) {
+        } else if !matches!(frame, Frame::MemberOptions(_) | Frame::Failure(_)) {
             assert_eq!(frame, Frame::LeaveGroup);
             self.stream.has_left = true;
             self.stream.limit = MemberCredit::default();

@@ -9,7 +9,6 @@ use core::{ops::Range, time::Duration};
 use felix_wire::{Batch, Gap, MemberCredit, Offset};
 
 use super::{Session, dispatch, isolated::Fetch};
-use crate::cursor::Delivery;
 use crate::groups::{
     GroupRefusal,
     context::Context,
@@ -167,13 +166,5 @@ impl Session<'_> {
         self.connection()?;
         self.queue.lose(self.consumer.member, offsets);
         Ok(())
-    }
-
-    /// See [`GroupAccess::kept_batch`](crate::GroupAccess::kept_batch).
-    pub(crate) fn kept_batch(&self, offset: Offset) -> Option<Batch> {
-        match self.queue.records.find(offset)? {
-            Delivery::Batch { batch, .. } => Some(batch.clone()),
-            Delivery::Gap(_) => None,
-        }
     }
 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::{ops::Range, time::Duration};
 
-use felix_wire::{Offset, Outcome, Settlement};
+use felix_wire::{Backoff, JobChanged, Offset, Outcome, Reject, Settlement};
 
 use super::Session;
 use crate::groups::{
@@ -47,6 +47,35 @@ impl Session<'_> {
         }
         self.connection()?.status_mut().count_settle_frame();
         Ok(())
+    }
+
+    pub(crate) const fn set_backoff(&mut self, backoff: Backoff) {
+        self.queue.ledger.set_backoff(backoff);
+    }
+
+    /// Applies a reject frame. Returns false if the record is finished, or another member has it by now.
+    pub(crate) fn reject(&mut self, offset: Offset, tail: Offset) -> Result<bool, GroupRefusal> {
+        let nack = Settlement {
+            outcome: Outcome::Nack,
+            from: offset,
+            count: 1,
+            delay_ms: u32::try_from(Reject::DELAY.as_millis()).ok(),
+        };
+        self.settle(&[nack], tail)?;
+        if self.connection()?.claims() == Some(Claims::Stale) {
+            return Ok(false);
+        }
+        let Some(run) = self.queue.runs().at(offset) else {
+            // A member with key order would keep the record, and its key would wait.
+            self.connection()?.tell_change(JobChanged {
+                offset,
+                retries_in_ms: None,
+            });
+            return Ok(false);
+        };
+        // After a failover, the log may have the nack although the former leader has made no dead letter.
+        let is_own = run.hold_of(self.consumer.member).is_some() || matches!(run.state, State::Delayed(_));
+        Ok(is_own && run.failures > 0)
     }
 
     /// While the member resumes, it may name any offset below `claimable`, because a new leader does not know what was dispatched.

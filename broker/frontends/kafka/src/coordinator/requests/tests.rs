@@ -68,10 +68,13 @@ fn the_requests_of_the_last_release_are_read_and_sent_as_they_were() {
     .unwrap();
     let mut count = 0;
     for message in serde_json::Deserializer::from_slice(&file).into_iter::<Value>() {
-        if let Some(request) = message.unwrap()[1].get("Kafka") {
+        if let Some(request) = message.unwrap()[1].get("Kafka")
+            // The service reads this one.
+            && request.get("DeadLetters").is_none()
+        {
             assert_read(request);
             count += 1;
         }
     }
-    assert_eq!(count, 15);
+    assert_eq!(count, 14);
 }

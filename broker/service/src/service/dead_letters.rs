@@ -1,0 +1,187 @@
+//! Makes dead letters of the jobs that members reject, whichever protocol they speak.
+//!
+//! A rejected job waits in its group, as after a nack with a long delay. It is acknowledged only once its letter is stored. If that
+//! fails, or its shard gets another leader, the job comes again.
+//!
+//! One task finds the shard of each letter. Each such shard has a [writer] of its own, so a slow one holds up no other.
+
+mod outcome;
+pub(crate) mod publishing;
+mod records;
+mod writer;
+
+use std::{collections::HashMap, sync::Arc};
+
+use felix_core::Repair;
+use felix_wire::{Incarnation, Partitioner, Reject, ShardId, record_fits};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot},
+    task::JoinSet,
+};
+
+use crate::{
+    base::request_error::RequestError,
+    context::BrokerContext,
+    service::group_settings::check_dead_letter_stream,
+    shards::{
+        dead_letter_queue::{Letter, ShardJob},
+        streams::Stream,
+    },
+};
+use outcome::Failure;
+use records::JobReader;
+use writer::{Addressed, MAX_BYTES_IN_FLIGHT, Writer};
+
+/// Completes when a dead letter is stored and its job is acknowledged, or with the reason why it is not.
+pub type PendingLetter = oneshot::Receiver<Result<(), String>>;
+
+/// What becomes of a job that a member has rejected.
+pub enum Discarded {
+    /// Its dead letter is being written.
+    Letter(PendingLetter),
+    /// The group has no dead-letter stream, so the job is acknowledged without a copy. The caller has to log that.
+    GivenUp,
+    /// Nothing new: the rejection has come too late, a letter is on its way already, or the job comes again.
+    Unchanged,
+}
+
+/// Whether a rejection gives a job up if its group has no dead-letter stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum GiveUp {
+    /// As Kafka's protocol says.
+    Always,
+    /// Only if it has had all attempts of the group. Otherwise the member has counted on a stream that the group no longer has.
+    AtLimit,
+}
+
+/// Decides on a job that the core has taken as rejected.
+pub(super) fn discard(
+    context: &BrokerContext,
+    job: ShardJob,
+    reject: Reject,
+    give_up: GiveUp,
+) -> Result<Discarded, RequestError> {
+    let catalogue = context.catalogue.current();
+    let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
+    if settings.dead_letters.is_some() {
+        let pending = order(context, job, reject, true);
+        return Ok(pending.map_or(Discarded::Unchanged, Discarded::Letter));
+    }
+    let is_at_limit = settings
+        .max_attempts
+        .is_some_and(|limit| job.found.failures >= limit);
+    if give_up == GiveUp::AtLimit && !is_at_limit {
+        repair(context, &job, Repair::RetryAfterBackoff)?;
+    } else if repair(context, &job, Repair::Finish)? {
+        let stream = job.stream.name().as_str();
+        context
+            .discarded_jobs
+            .count(stream, job.group.as_str(), |counts| counts.given_up += 1);
+        return Ok(Discarded::GivenUp);
+    }
+    Ok(Discarded::Unchanged)
+}
+
+/// Has a dead letter written. `None` if the job has one on its way.
+pub(super) fn order(
+    context: &BrokerContext,
+    job: ShardJob,
+    reject: Reject,
+    is_rejected: bool,
+) -> Option<PendingLetter> {
+    let (done, pending) = oneshot::channel();
+    let letter = Letter {
+        job,
+        attempts: reject.attempts,
+        reason: felix_dead_letter::shortened(&reject.reason),
+        failed_at: context.clock.now(),
+        is_rejected,
+        done,
+    };
+    context.dead_letters.push(letter).then_some(pending)
+}
+
+/// See [`felix_core::GroupAccess::repair`].
+pub(super) fn repair(context: &BrokerContext, job: &ShardJob, repair: Repair) -> Result<bool, RequestError> {
+    let now = context.session_clock.now();
+    Ok(job
+        .shard
+        .with_groups(now, |groups| groups.repair(&job.group, job.found, repair))?)
+}
+
+/// Passes each letter to the writer of its shard.
+pub(crate) async fn run(context: &Arc<BrokerContext>) {
+    let in_flight = Arc::new(Semaphore::new(MAX_BYTES_IN_FLIGHT));
+    let mut writers: HashMap<(Incarnation, ShardId), (String, mpsc::UnboundedSender<Addressed>)> =
+        HashMap::new();
+    let mut tasks = JoinSet::new();
+    let mut reader = JobReader::default();
+    loop {
+        if context.dead_letters.is_empty() {
+            // The reader keeps a batch in memory.
+            reader = JobReader::default();
+        }
+        let letter = context.dead_letters.pop().await;
+        tokio::task::consume_budget().await;
+        let (target, shard, bytes) = match address(context, &mut reader, &letter.job).await {
+            Ok(address) => address,
+            Err(failure) => {
+                outcome::fail(context, letter, &failure);
+                continue;
+            }
+        };
+        let key = (target.incarnation(), shard);
+        if !writers.contains_key(&key) {
+            // The writers of deleted streams end with their channels.
+            let streams = context.catalogue.streams();
+            writers.retain(|(incarnation, _), (name, _)| {
+                streams
+                    .get(name)
+                    .is_some_and(|stream| stream.incarnation() == *incarnation)
+            });
+            while tasks.try_join_next().is_some() {}
+        }
+        let (_, sender) = writers.entry(key).or_insert_with(|| {
+            let (sender, letters) = mpsc::unbounded_channel();
+            tasks.spawn(Writer::new(context, &in_flight, &target, shard).run(letters));
+            (target.name().to_string(), sender)
+        });
+        sender
+            .send(Addressed { letter, bytes })
+            .expect("a writer runs until its channel is closed");
+    }
+}
+
+/// The stream and the shard for a job's letter, and the bytes of its record.
+async fn address(
+    context: &BrokerContext,
+    reader: &mut JobReader,
+    job: &ShardJob,
+) -> Result<(Arc<Stream>, ShardId, usize), Failure> {
+    let catalogue = context.catalogue.current();
+    let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
+    let Some(name) = settings.dead_letters else {
+        return Err(Failure::Other(
+            "the group no longer has a dead-letter stream".to_owned(),
+        ));
+    };
+    let target = check_dead_letter_stream(context, &job.stream, &name)?;
+    let single = reader.read(context, job).await?;
+    let record = records::only_record(&single)?;
+    let limit = context.max_record_bytes;
+    // A producer of Kafka can store such a record in a compressed batch.
+    if !record_fits(record.size(), record.headers, limit) {
+        return Err(Failure::Other(format!(
+            "the record has more than {limit} bytes; raise max_record_bytes, or skip the job"
+        )));
+    }
+    let partitioner = match target.spec().partitioner {
+        felix_catalogue::Partitioner::Felix => Partitioner::Felix,
+        felix_catalogue::Partitioner::Kafka => Partitioner::Kafka,
+    };
+    let shard = match record.key {
+        Some(key) => partitioner.shard_of_key(key, target.shard_count()),
+        None => ShardId(job.shard_id.0 % target.shard_count()),
+    };
+    Ok((target, shard, record.size()))
+}
