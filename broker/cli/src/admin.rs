@@ -13,6 +13,7 @@ pub(crate) mod groups;
 pub(crate) mod jobs;
 pub(crate) mod limits;
 pub(crate) mod redrive;
+pub(crate) mod repair;
 pub(crate) mod reset;
 pub(crate) mod stream_changes;
 mod stream_settings;

@@ -12,6 +12,7 @@ mod limits;
 mod line;
 mod policies;
 mod redrive;
+mod repair;
 mod requests;
 mod settings;
 mod show_group;
@@ -36,6 +37,7 @@ pub(crate) use group_settings::{CreateGroup, DeclareGroup, ShardOffsets, UpdateG
 pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
 pub(crate) use redrive::Redrive;
+pub(crate) use repair::RepairJob;
 pub(crate) use requests::{Reply, SendRequest};
 pub(crate) use settings::Settings;
 pub(crate) use show_group::ShowGroup;
@@ -93,6 +95,7 @@ pub(crate) enum Command {
     DeclareGroup(DeclareGroup),
     ResetGroup(ResetGroup),
     Redrive(Redrive),
+    RepairJob(RepairJob),
     ReserveName(ReserveName),
     DeleteGroup(DeleteGroup),
     Brokers,

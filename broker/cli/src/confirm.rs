@@ -87,6 +87,12 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
                 flags.target()
             )
         }),
+        Command::RepairJob(flags) => (!flags.is_confirmed).then(|| {
+            format!(
+                "let the group {} skip {}, which no worker will then do",
+                flags.job.name, flags.job
+            )
+        }),
         Command::AbortTransaction(flags) => (!flags.yes).then(|| {
             format!(
                 "abort the transaction {} and discard its records",

@@ -212,6 +212,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::Redrive(_)
         | Command::ReserveName(_)
         | Command::DeleteGroup(_)
+        | Command::RepairJob(_)
         | Command::Brokers
         | Command::Limits(_)
         | Command::Access(_)

@@ -12,7 +12,7 @@ use felix_backup::Location;
 
 use crate::{
     admin::{
-        self, brokers, clients, delete_records, groups, jobs, limits, redrive, reset, stream_changes,
+        self, brokers, clients, delete_records, groups, jobs, limits, redrive, repair, reset, stream_changes,
         streams, subscriptions, update,
     },
     backup, bench,
@@ -112,6 +112,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                     | Command::Redrive(_)
                     | Command::ReserveName(_)
                     | Command::DeleteGroup(_)
+                    | Command::RepairJob(_)
                     | Command::AbortTransaction(_)
             ) || matches!(&request.command, Command::Limits(flags) if flags.is_change())
                 || matches!(&request.command, Command::Access(command) if command.is_change())
@@ -215,6 +216,7 @@ async fn execute(
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
         Command::ReserveName(flags) => stop.guard(groups::reserve(&flags, &connection, options)).await?,
+        Command::RepairJob(flags) => stop.guard(repair::run(&flags, &connection, options)).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
         Command::Transactions => {
             stop.guard(admin::transactions::list(&connection, options))

@@ -7,7 +7,9 @@ use clap::{Args, Subcommand};
 use super::{
     AbortTransaction, Access, Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream,
     DeleteSubscription, GetKey, LimitStream, Publish, Redrive, Reply, ReserveName, ResetGroup,
-    ResetSubscription, SendRequest, ShowGroup, ShowTable, Tail, UpdateStream, values,
+    ResetSubscription, SendRequest, ShowGroup, ShowTable, Tail, UpdateStream,
+    repair::{ChosenJob, DeadLetterJob, SkipJob},
+    values,
 };
 use crate::{admin::clients::Filter, completions::Shell, exit::Failure};
 
@@ -163,6 +165,12 @@ enum GroupChange {
     Reset(ResetGroup),
     /// Deliver a group's dead letters to it again. Other groups do not get them
     Redrive(Redrive),
+    /// End the delay of one failed job, so that it is tried again now
+    Retry(ChosenJob),
+    /// Make one job a dead letter. Its key goes on
+    DeadLetter(DeadLetterJob),
+    /// Acknowledge one job without doing it. Its key goes on
+    Skip(SkipJob),
     /// Give the name of a group or a named subscription to one namespace. Consumers of teams that share it are disconnected
     Reserve(ReserveName),
     /// Delete a group with its position. Its members are disconnected
@@ -260,6 +268,9 @@ impl CommandLine {
                 }
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
                 (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),
+                (None, Some(GroupChange::Retry(job))) => Command::RepairJob(job.into()),
+                (None, Some(GroupChange::DeadLetter(flags))) => Command::RepairJob(flags.into()),
+                (None, Some(GroupChange::Skip(flags))) => Command::RepairJob(flags.into()),
                 (None, Some(GroupChange::Reserve(flags))) => Command::ReserveName(flags),
                 (None, Some(GroupChange::Delete(flags))) => Command::DeleteGroup(flags),
                 (Some(_), Some(_)) => {

@@ -96,6 +96,7 @@ impl Identity {
             | Command::ResetGroup(_)
             | Command::ReserveName(_)
             | Command::DeleteGroup(_)
+            | Command::RepairJob(_)
             | Command::Brokers
             | Command::Access(_)
             | Command::Teams

@@ -30,6 +30,7 @@ mod publish;
 mod recovery;
 mod redrive;
 mod released;
+mod repairs;
 mod replace;
 mod restored_streams;
 mod streams;
