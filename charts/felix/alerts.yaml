@@ -197,6 +197,53 @@ groups:
           summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} finishes no jobs ({{ $labels.reason }})
           description: >-
             It has stopped in {{ $value }} of its shards. `kubectl felix groups show {{ $labels.stream }} {{ $labels.group }}` says why, and lists its jobs.
+      - alert: FelixDeadLetters
+        expr: |-
+          sum by (namespace, felix_cluster, stream, group) (label_replace(
+            increase(felix_group_dead_letters_total[10m]) > 0
+            or felix_group_dead_letters_total > 0 and ignoring (stream, group) felix_uptime_seconds < 600
+            or max_over_time(felix_group_dead_letters_total[10m]) > 0 unless felix_group_dead_letters_total offset 10m and (
+              count_over_time(felix_group_dead_letters_total[10m]) < ignoring (stream, group) group_left count_over_time(felix_uptime_seconds[10m])
+              or count_over_time(felix_group_dead_letters_total[10m]) and ignoring (stream, group) max_over_time(felix_uptime_seconds[10m]) < 600
+            ),
+            "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"
+          ))
+          * on (namespace, stream, group) group_left (team) (
+            label_replace(
+              label_replace(group by (namespace, stream, group) (last_over_time(felix_group_dead_letters_total[10m])), "team", "$1", "stream", "([^.]*)[.].*"),
+              "team", "$1", "group", "([^.]*)[.].*"
+            ) and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream, group) (last_over_time(felix_group_dead_letters_total[10m]))
+          )
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixdeadletters
+          summary: Jobs of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} have become dead letters
+          description: Each letter's header says why. Fix the cause, and then run `kubectl felix groups redrive`.
+      # FelixShareDeadLettersFail reports the failures of share consumers.
+      - alert: FelixDeadLettersFail
+        expr: |-
+          sum by (namespace, felix_cluster, stream, group) (label_replace(
+            increase(felix_group_dead_letter_failures_total[10m]) > 0
+            unless on (namespace, pod) increase(felix_kafka_share_records_total{outcome="dead_letter_failed"}[10m]) > 0,
+            "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"
+          ))
+          * on (namespace, stream, group) group_left (team) (
+            label_replace(
+              label_replace(group by (namespace, stream, group) (last_over_time(felix_group_dead_letter_failures_total[10m])), "team", "$1", "stream", "([^.]*)[.].*"),
+              "team", "$1", "group", "([^.]*)[.].*"
+            ) and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream, group) (last_over_time(felix_group_dead_letter_failures_total[10m]))
+          )
+        for: 11m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixdeadlettersfail
+          summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} cannot store its dead letters
+          description: >-
+            Its failed jobs stay in the group. `kubectl felix groups show {{ $labels.stream }} {{ $labels.group }} --failed` has the reason.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
       - alert: FelixVolumeNearlyFull
         expr: clamp_min(felix_volume_free_bytes - felix_volume_kept_bytes, 0) / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes
@@ -308,6 +355,7 @@ groups:
         expr: |-
           sum by (namespace, pod) (
             increase(felix_kafka_share_records_total{outcome="given_up"}[10m]) > 0
+            or increase(felix_group_given_up_total[10m]) > 0
             or felix_kafka_share_records_total{outcome="given_up"} > 0 and ignoring (outcome) felix_uptime_seconds < 600
             or max_over_time(felix_kafka_share_records_total{outcome="given_up"}[10m]) > 0 unless felix_kafka_share_records_total{outcome="given_up"} offset 10m
               and ignoring (outcome) max_over_time(felix_uptime_seconds[10m]) < 600

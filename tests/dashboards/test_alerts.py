@@ -99,10 +99,16 @@ SAMPLES += "".join(
 
 
 def share_records() -> str:
-    """Three counters that rise, and one that has stopped."""
+    """Counters of discarded jobs. Those at 7 have stopped, and the others rise."""
     now = time.monotonic()
     samples = [(0, "given_up", now), (1, "given_up", 7.0), (1, "dead_letter", now), (2, "dead_letter_failed", now)]
-    return "".join(
+    letters = [("dead_letters", 1, "shop.payers", now), ("dead_letters", 1, "calm", 7.0)]
+    letters += [("dead_letter_failures", 1, "mailers", now), ("dead_letter_failures", 2, "sharers", now)]
+    of_groups = "".join(
+        f'felix_group_{what}_total{{pod="demo-broker-{number}",stream="hooks",group="{group}"}} {value}\n'
+        for what, number, group, value in letters
+    )
+    return of_groups + "".join(
         f'felix_kafka_share_records_total{{pod="demo-broker-{number}",outcome="{outcome}"}} {value}\n'
         for number, outcome, value in samples
     )
@@ -169,6 +175,11 @@ def test_a_team_that_has_left_leaves_only_an_alert_that_explains_itself(promethe
 def test_share_groups_alert_only_while_records_are_given_up_or_find_no_dead_letters(prometheus: str) -> None:
     assert labels(prometheus, "FelixShareRecordsGivenUp", "pod") == [("demo-broker-0",)]
     assert labels(prometheus, "FelixShareDeadLettersFail", "pod") == [("demo-broker-2",)]
+
+
+def test_new_dead_letters_and_failed_ones_are_reported_once(prometheus: str) -> None:
+    assert labels(prometheus, "FelixDeadLetters", "group", "team") == [("shop.payers", "shop")]
+    assert labels(prometheus, "FelixDeadLettersFail", "group") == [("mailers",)]
 
 
 def test_no_label_is_a_template_and_each_rule_can_be_evaluated(prometheus: str) -> None:
