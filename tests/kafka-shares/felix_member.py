@@ -23,10 +23,13 @@ with felix.Client(addresses, ca_file=ca) as client, client.member(stream, group=
     signal.signal(signal.SIGTERM, lambda *_: member.stop())
     for job in member:
         record = job.record
-        fails = record.value.startswith(b"flaky-") and job.attempt == 1
-        outcome = "release" if fails else "accept"
+        kind = record.value.decode().partition("-")[0]
+        fails = kind == "failing" or (kind == "flaky" and job.attempt == 1)
+        outcome = "reject" if kind == "invalid" else "release" if fails else "accept"
         show(outcome, record.shard, record.offset, job.attempt, time.time_ns() // 1_000_000, record.value.decode())
-        if fails:
+        if outcome == "reject":
+            job.reject("it is invalid")
+        elif fails:
             job.nack()
         else:
             job.ack()
