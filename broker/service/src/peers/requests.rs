@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{
-    ClientList, FirstOffset, Group, GroupUsers, JobList, JobQuery, RedriveGroup, Redriven, RepairJob, Room, ShardList,
-    Storage, Subscription, UnfinishedJobs,
+    ClientList, FirstOffset, Group, GroupUsers, JobList, JobQuery, RedriveGroup, Redriven, RepairJob, Room,
+    ShardList, Storage, Subscription, UnfinishedJobs,
 };
 use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
 use felix_wire::{Nanos, Start};
