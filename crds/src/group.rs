@@ -31,7 +31,7 @@ pub struct GroupSpec {
     pub ordered: Option<bool>,
     /// How often a job is attempted before it becomes a dead letter. It needs deadLetters, and is then 5 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1))]
+    #[schemars(range(min = 1, max = 1_000_000))]
     pub max_attempts: Option<i32>,
     /// How long a failed job waits for its next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,6 +2,7 @@
 
 import base64
 import copy
+import dataclasses
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -129,8 +130,8 @@ class Group:
     """The records that wait for the time to which they were postponed. The other numbers leave them out."""
     stuck_keys: tuple[StuckKey, ...] = ()
     """At most one for each shard."""
-    settings: GroupSettings | None = None
-    """None for responders and for Kafka's consumer groups."""
+    settings: GroupSettings | None = dataclasses.field(default=None, compare=False)
+    """None for responders and for Kafka's consumer groups. It is left out when groups are compared."""
 
 
 def _one_of(*allowed: str) -> Callable[[str, object], object]:

@@ -230,6 +230,7 @@ spec:
                     maxAttempts:
                       description: How often a job is attempted before it becomes a dead letter. It needs deadLetters, and is then 5 by default.
                       format: int32
+                      maximum: 1000000.0
                       minimum: 1.0
                       type: integer
                     name:
