@@ -104,38 +104,7 @@ pub(crate) fn router(
             "/api/v1/streams/{name}/subscriptions/{subscription}",
             delete(subscriptions::delete),
         )
-        .route(
-            "/api/v1/streams/{name}/groups",
-            get(groups::list).put(group_settings::put_of_owner),
-        )
-        .route(
-            "/api/v1/streams/{name}/groups/{group}",
-            put(group_settings::create)
-                .patch(group_settings::update)
-                .delete(groups::delete),
-        )
-        .route(
-            "/api/v1/streams/{name}/groups/{group}/settings",
-            delete(group_settings::remove),
-        )
-        .route("/api/v1/streams/{name}/groups/{group}/jobs", get(jobs::list))
-        .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
-        .route(
-            "/api/v1/streams/{name}/groups/{group}/reserve",
-            post(teams::reserve_name),
-        )
-        .route(
-            "/api/v1/streams/{name}/groups/{group}/redrive",
-            post(groups::redrive),
-        )
-        .route(
-            "/api/v1/streams/{name}/groups/{group}/repair",
-            post(repairs::repair),
-        )
-        .route(
-            "/api/v1/streams/{name}/groups/{group}/unfinished",
-            get(groups::unfinished),
-        )
+        .merge(group_routes())
         .route("/api/v1/transactions", get(transactions::list))
         .route("/api/v1/transactions/abort", post(transactions::abort))
         .merge(restore_routes())
@@ -169,6 +138,42 @@ pub(crate) fn router(
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state(api.clone(), authenticate))
         .with_state(api)
+}
+
+fn group_routes() -> Router<Api> {
+    Router::new()
+        .route(
+            "/api/v1/streams/{name}/groups",
+            get(groups::list).put(group_settings::put_of_owner),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}",
+            put(group_settings::create)
+                .patch(group_settings::update)
+                .delete(groups::delete),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/settings",
+            delete(group_settings::remove),
+        )
+        .route("/api/v1/streams/{name}/groups/{group}/jobs", get(jobs::list))
+        .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/reserve",
+            post(teams::reserve_name),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/redrive",
+            post(groups::redrive),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/repair",
+            post(repairs::repair),
+        )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/unfinished",
+            get(groups::unfinished),
+        )
 }
 
 fn restore_routes() -> Router<Api> {
