@@ -182,6 +182,8 @@ mod tests {
             "spec.clusterRef.namespace",
             "spec.streamName",
             "spec.deletionPolicy",
+            // The groups have a request of their own.
+            "spec.groups",
         ];
         assert_eq!(
             BTreeSet::from_iter(found.iter().map(String::as_str)),
