@@ -151,6 +151,15 @@ fn check_dead_letters(
     let Some(topic) = settings::read(&client.context, group.as_str()).dead_letters else {
         return Ok(());
     };
+    // A group with stored settings ignores Kafka's, and whoever stored them had the right.
+    let catalogue = client.broker.catalogue().current();
+    let mut topics = topics
+        .iter()
+        .filter(|name| catalogue.group(name, group.as_str()).is_none())
+        .peekable();
+    if topics.peek().is_none() {
+        return Ok(());
+    }
     if !client.session.may(&topic, Action::Publish) {
         let message = format!(
             "a consumer of the share group {group} needs the right to publish to {topic}, which takes its dead letters"
@@ -163,7 +172,7 @@ fn check_dead_letters(
         return Ok(());
     }
     // The group may read its own dead letters beside its jobs.
-    let sources = topics.iter().filter(|name| *name != topic.as_str());
+    let sources = topics.filter(|name| *name != topic.as_str());
     for jobs in sources.filter_map(|name| streams.get(name)) {
         if let Err(error) = check_dead_letter_stream(&client.broker, &jobs, topic.as_str()) {
             let message = format!(
