@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 #[x_kube(validation = Rule::new(
     "(has(self.serviceAccount) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) == 1"
 ).message("access: give each rule exactly one of serviceAccount, user and group"))]
+#[x_kube(validation = Rule::new("!has(self.consumerGroups) || 'subscribe' in self.may").message(
+    "consumerGroups: limits only the right subscribe; add that to may, or leave this out"
+))]
 pub struct AccessRule {
     /// `NAMESPACE/NAME` of a ServiceAccount, or `NAMESPACE/*` for all of that namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,6 +49,13 @@ pub struct AccessRule {
         "prefix: write the beginning of names without *, such as shop-, or leave it out for all streams"
     ))]
     pub prefix: Option<String>,
+    /// Limits subscribe to the groups and named subscriptions with these names. A name may end in `*`, such as `billing-*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 16),
+        inner(length(max = 254), regex(pattern = r"^[-._a-zA-Z0-9]{1,253}[*]?$"))
+    )]
+    pub consumer_groups: Option<Vec<String>>,
 }
 
 /// `company:*` is refused, because it looks like a wildcard and would match nobody.

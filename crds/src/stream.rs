@@ -299,6 +299,7 @@ impl FelixStream {
                 group: None,
                 may: vec![Right::Publish, Right::Subscribe],
                 prefix: None,
+                consumer_groups: None,
             }]
         })
     }

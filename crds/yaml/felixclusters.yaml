@@ -87,6 +87,15 @@ spec:
                     items:
                       description: Allows one ServiceAccount, user or group to use streams.
                       properties:
+                        consumerGroups:
+                          description: Limits subscribe to the groups and named subscriptions with these names. A name may end in `*`, such as `billing-*`.
+                          items:
+                            maxLength: 254
+                            pattern: ^[-._a-zA-Z0-9]{1,253}[*]?$
+                            type: string
+                          maxItems: 16
+                          minItems: 1
+                          type: array
                         group:
                           description: '`ISSUER:GROUP`, for all users whose tokens name that group.'
                           maxLength: 256
@@ -138,6 +147,8 @@ spec:
                       x-kubernetes-validations:
                       - message: 'access: give each rule exactly one of serviceAccount, user and group'
                         rule: '(has(self.serviceAccount) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) == 1'
+                      - message: 'consumerGroups: limits only the right subscribe; add that to may, or leave this out'
+                        rule: '!has(self.consumerGroups) || ''subscribe'' in self.may'
                     maxItems: 64
                     type: array
                   issuers:

@@ -12,6 +12,8 @@ const MAX_RULES: usize = 64;
 const MAX_NAME_BYTES: usize = 253;
 /// Maximum length of a prefix, which is that of the name of a stream.
 const MAX_PREFIX_BYTES: usize = 253;
+/// Maximum number of names in `consumerGroups`.
+const MAX_CONSUMER_GROUPS: usize = 16;
 /// About how much memory a rule takes beside its text.
 const RULE_BYTES: usize = 160;
 
@@ -47,6 +49,9 @@ pub struct Rule {
     /// Limits a rule for all streams to those whose names begin with this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// Limits `subscribe` to the groups and named subscriptions with these names. A name may end in `*`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_groups: Option<Vec<String>>,
 }
 
 /// The identity in a token with a valid signature. It is displayed as a rule would name it.
@@ -130,6 +135,17 @@ impl Rule {
         self.may.iter().any(includes) && self.names(who)
     }
 
+    /// Whether the rule's `consumerGroups`, if it has them, match this group or named subscription.
+    pub fn covers_group(&self, name: &str) -> bool {
+        let matches = |own: &String| match own.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => own == name,
+        };
+        self.consumer_groups
+            .as_ref()
+            .is_none_or(|names| names.iter().any(matches))
+    }
+
     /// Whether the rule's prefix, if it has one, matches this stream.
     pub fn covers(&self, stream: &str) -> bool {
         self.prefix
@@ -145,7 +161,9 @@ impl Rule {
     /// About how many bytes of memory it takes.
     pub fn bytes(&self) -> usize {
         let names = [&self.service_account, &self.user, &self.group, &self.prefix];
-        RULE_BYTES + names.into_iter().flatten().map(String::len).sum::<usize>()
+        let groups = self.consumer_groups.iter().flatten();
+        let group_bytes = groups.map(|name| size_of::<String>() + name.len());
+        RULE_BYTES + names.into_iter().flatten().map(String::len).sum::<usize>() + group_bytes.sum::<usize>()
     }
 
     fn names(&self, who: &Identity) -> bool {
@@ -211,6 +229,24 @@ impl Rule {
                 "must be the beginning of names, such as shop-: 1 to {MAX_PREFIX_BYTES} letters, digits, dots, hyphens and underscores, without *; leave it out for all streams"
             );
             return Err(Invalid::new(format!("{path}.prefix"), message));
+        }
+        self.check_consumer_groups(&format!("{path}.consumerGroups"))
+    }
+
+    fn check_consumer_groups(&self, field: &str) -> Result<(), Invalid> {
+        let Some(names) = &self.consumer_groups else {
+            return Ok(());
+        };
+        if !self.may.contains(&Right::Subscribe) {
+            let message = "limits only the right subscribe; add that to may, or leave this out";
+            return Err(Invalid::new(field, message));
+        }
+        let is_good = |name: &String| is_prefix(name.strip_suffix('*').unwrap_or(name));
+        if !(1..=MAX_CONSUMER_GROUPS).contains(&names.len()) || !names.iter().all(is_good) {
+            let message = format!(
+                "must list 1 to {MAX_CONSUMER_GROUPS} names such as payers or billing-*, of letters, digits, dots, hyphens and underscores; leave it out for all groups"
+            );
+            return Err(Invalid::new(field, message));
         }
         Ok(())
     }

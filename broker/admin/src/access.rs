@@ -134,6 +134,9 @@ pub struct Rule {
     /// Limits a rule for all streams to those whose names begin with this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// Limits `subscribe` to the groups and named subscriptions with these names. A name may end in `*`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_groups: Option<Vec<String>>,
 }
 
 /// What a rule can grant.

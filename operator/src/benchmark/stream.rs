@@ -182,6 +182,7 @@ pub(super) fn spec(run: &ValidatedRun, sizes: Sizes) -> FelixStreamSpec {
         group: None,
         may: vec![Right::Publish, Right::Subscribe],
         prefix: None,
+        consumer_groups: None,
     };
     FelixStreamSpec {
         cluster_ref: StreamClusterReference {

@@ -120,6 +120,7 @@ pub(crate) fn rules(rules: Vec<AccessRule>) -> Vec<Rule> {
         group: rule.group,
         may: rule.may.into_iter().map(right).collect(),
         prefix: rule.prefix,
+        consumer_groups: rule.consumer_groups,
     };
     rules.into_iter().map(rule).collect()
 }

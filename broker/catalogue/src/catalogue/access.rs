@@ -6,7 +6,7 @@ use felix_access::{
     Authentication, Identity, Invalid, Issuer, Mode, ProviderKeys, Right, Rule, Trust, check_stream_rules,
 };
 
-use super::{Catalogue, ChangeError, GroupNames, Teams};
+use super::{Catalogue, ChangeError, GroupNames, Teams, teams::KAFKA_GROUP_PREFIX};
 
 /// Maximum memory for the rules of all streams together, which is enough for about 45,000 rules. The document is cloned for each
 /// change.
@@ -36,18 +36,31 @@ impl Catalogue {
 
     /// Whether a rule of the stream, one for all streams, or a team gives `who` this right.
     pub fn allows(&self, who: &Identity, stream: &str, right: Right) -> bool {
-        let entry = self.streams.get(stream).filter(|_| !self.is_locked(stream));
-        let own = entry
-            .and_then(|entry| entry.spec.access.as_deref())
-            .unwrap_or_default();
-        own.iter().any(|rule| rule.allows(who, right))
-            || self.cluster_allows(who, stream, right)
-            || self.allows_as_member(who, stream)
+        self.rules_for(stream).any(|rule| rule.allows(who, right)) || self.allows_as_member(who, stream)
     }
 
-    pub(super) fn cluster_allows(&self, who: &Identity, name: &str, right: Right) -> bool {
-        let mut rules = self.trust().into_iter().flat_map(|trust| &trust.spec().access);
-        rules.any(|rule| rule.covers(name) && rule.allows(who, right))
+    /// Whether `who` may subscribe to the stream, but only in other groups than this one.
+    pub fn limits_to_other_groups(&self, who: &Identity, stream: &str, group: &str) -> bool {
+        // A rule names the id, which stays when a consumer group of Kafka becomes a share group.
+        let group = group.strip_prefix(KAFKA_GROUP_PREFIX).unwrap_or(group);
+        let mut own = self
+            .rules_for(stream)
+            .filter(|rule| rule.allows(who, Right::Subscribe))
+            .peekable();
+        own.peek().is_some()
+            && !own.any(|rule| rule.covers_group(group))
+            && !self.allows_as_member(who, stream)
+    }
+
+    fn rules_for<'a>(&'a self, stream: &'a str) -> impl Iterator<Item = &'a Rule> {
+        let entry = self.streams.get(stream).filter(|_| !self.is_locked(stream));
+        let own = entry.and_then(|entry| entry.spec.access.as_ref());
+        own.into_iter().flatten().chain(self.cluster_rules_for(stream))
+    }
+
+    pub(super) fn cluster_rules_for<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Rule> {
+        let rules = self.trust().into_iter().flat_map(|trust| &trust.spec().access);
+        rules.filter(move |rule| rule.covers(name))
     }
 
     /// Whether a team or a rule of the cluster gives `who` this right for any name, even if no stream has such a name yet.
@@ -119,12 +132,16 @@ impl Catalogue {
 
     /// Refuses rules that the previous release could not read.
     pub(super) fn check_finalized_for(&self, rules: &[Rule]) -> Result<(), ChangeError> {
-        if !self.is_finalized() && rules.iter().any(|rule| rule.may.contains(&Right::Read)) {
-            return Err(ChangeError::NotFinalized {
-                field: "the right read",
-            });
-        }
-        Ok(())
+        let field = if self.is_finalized() {
+            return Ok(());
+        } else if rules.iter().any(|rule| rule.may.contains(&Right::Read)) {
+            "the right read"
+        } else if rules.iter().any(|rule| rule.consumer_groups.is_some()) {
+            "consumerGroups"
+        } else {
+            return Ok(());
+        };
+        Err(ChangeError::NotFinalized { field })
     }
 
     /// Validates the new rules of a stream.

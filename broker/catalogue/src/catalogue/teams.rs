@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Bound};
 
-use felix_access::{Identity, Invalid, Mode, Right, printable};
+use felix_access::{Identity, Invalid, Mode, Right, Rule, printable};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, NameRefusal};
@@ -170,7 +170,8 @@ impl Catalogue {
 
     /// Whether `who` is a tool of the cluster's owner, which works on the groups of this team.
     pub(super) fn is_tool_for(&self, who: &Identity, team: &str) -> bool {
-        self.team_of(who).is_none() && self.cluster_allows(who, &format!("{team}."), Right::Subscribe)
+        let allows_all = |rule: &Rule| rule.consumer_groups.is_none() && rule.allows(who, Right::Subscribe);
+        self.team_of(who).is_none() && self.cluster_rules_for(&format!("{team}.")).any(allows_all)
     }
 
     /// A team keeps its groups for as long as it has locked streams, because it may come back.

@@ -106,6 +106,7 @@ fn flag_of(field: &str) -> &str {
         Some((_, "group")) => "--group",
         Some((_, "serviceAccount")) => "--account",
         Some((_, "prefix")) => "--prefix",
+        Some((_, "consumerGroups")) => "--consumer-groups",
         Some(_) | None => field,
     }
 }

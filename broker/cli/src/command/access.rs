@@ -79,6 +79,10 @@ pub(crate) struct Rights {
         PossibleValue::new("manage"),
     ]))]
     may: Vec<Right>,
+    /// Limit `subscribe` to these groups and named subscriptions, such as payers,billing-*
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consumer_groups: Option<Vec<String>>,
 }
 
 impl Rights {
@@ -89,6 +93,7 @@ impl Rights {
             group: self.group.clone(),
             may: self.may.clone(),
             prefix: self.prefix.clone(),
+            consumer_groups: self.consumer_groups.clone(),
         }
     }
 }

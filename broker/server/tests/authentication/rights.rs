@@ -134,6 +134,56 @@ fn the_stored_sample_with_the_right_read_is_read() {
     );
 }
 
+fn limited_rule(account: &str, names: &[&str]) -> serde_json::Value {
+    with(rule(account, &["subscribe"]), "consumerGroups", names)
+}
+
+#[tokio::test]
+async fn a_rule_limits_subscribe_to_its_groups() {
+    let broker = closed_broker(json!({"class": "durable"})).await;
+    set_rules(&broker, &[limited_rule(CHECKOUT, &["payers", "audit-*"])]).await;
+    let mut peer = hello(&broker, token(CHECKOUT)).await.unwrap();
+    let allowed = try_all(&mut peer).await.map(|refusal| refusal.is_none());
+    assert_eq!(allowed, [true, false, true, false]);
+
+    let client = client_as(&broker, CHECKOUT).await;
+    let named = |name| within(client.subscribe(STREAM).name(name).open());
+    let member = |name| within(client.subscribe(STREAM).group(name).open());
+    named("audit-eu").await.unwrap();
+    member("payers").await.unwrap();
+    for error in [
+        named("audit").await.unwrap_err(),
+        member("payers2").await.unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("consumerGroups"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_member_ends_when_its_rule_no_longer_names_its_group() {
+    let broker = closed_broker(json!({})).await;
+    let peer = hello(&broker, token(CHECKOUT)).await.unwrap();
+    let join = Frame::JoinGroup(join_request("payers", 1));
+    let (_send, mut recv) = peer.open(join).await.unwrap();
+    set_rules(&broker, &[limited_rule(CHECKOUT, &["mailers"])]).await;
+    let ending = loop {
+        if let refused @ Err(_) = response(&mut recv).await {
+            break refused;
+        }
+    };
+    assert_eq!(code(ending), FORBIDDEN);
+}
+
+#[test]
+fn the_stored_sample_with_consumer_groups_is_read() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/catalogue-consumer-groups");
+    let catalogue = FileStore::read(&sample).unwrap().unwrap();
+    assert_eq!(
+        json!(catalogue.streams()["payments"].spec.access),
+        json!([limited_rule("shop/payer", &["payers", "audit-*"])])
+    );
+}
+
 #[tokio::test]
 async fn each_request_needs_its_right_and_a_refusal_does_not_reveal_whether_the_stream_exists() {
     let broker = closed_broker(json!({"class": "durable"})).await;

@@ -91,6 +91,15 @@ impl Policy {
 
     /// The same for the name of a group or a named subscription, on one stream or on any.
     pub(super) fn group_denial(&self, who: &Identity, group: &str, stream: Option<&str>) -> Option<String> {
+        if let Some(stream) = stream
+            && self.catalogue.limits_to_other_groups(who, stream, group)
+        {
+            let who = felix_access::printable(&who.to_string());
+            let group = felix_access::printable(group);
+            return Some(format!(
+                "{who} may not use the group or subscription {group} of stream {stream}; add that name to consumerGroups of its rule"
+            ));
+        }
         let refusal = self.catalogue.name_refusal(who, group, stream)?;
         Some(explain_name_refusal(who, group, &refusal))
     }

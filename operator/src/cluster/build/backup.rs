@@ -63,6 +63,7 @@ pub(crate) fn access_rule(names: &ClusterNames) -> AccessRule {
         group: None,
         may: vec![Right::Subscribe],
         prefix: None,
+        consumer_groups: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_admin::{Authentication, Rule};
+use felix_admin::{Authentication, Right, Rule};
 use serde_json::json;
 
 use crate::table;
@@ -20,8 +20,12 @@ pub(super) fn who(rule: &Rule) -> String {
     named.unwrap_or_default()
 }
 
-fn differs_only_in_rights(one: &Rule, other: &Rule) -> bool {
+fn has_same_subject(one: &Rule, other: &Rule) -> bool {
     who(one) == who(other) && one.prefix == other.prefix
+}
+
+fn differs_only_in_rights(one: &Rule, other: &Rule) -> bool {
+    has_same_subject(one, other) && one.consumer_groups == other.consumer_groups
 }
 
 pub(super) fn grant(rules: &mut Vec<Rule>, given: &Rule) {
@@ -37,14 +41,25 @@ pub(super) fn grant(rules: &mut Vec<Rule>, given: &Rule) {
     }
 }
 
-/// Returns whether any rule had one of these rights.
+/// Returns whether any rule had one of these rights. With `consumer_groups`, it takes `subscribe` only for these names.
 pub(super) fn revoke(rules: &mut Vec<Rule>, taken: &Rule) -> bool {
     let before = rules.clone();
-    for rule in rules
-        .iter_mut()
-        .filter(|rule| differs_only_in_rights(rule, taken))
-    {
-        rule.may.retain(|right| !taken.may.contains(right));
+    for rule in rules.iter_mut().filter(|rule| has_same_subject(rule, taken)) {
+        let keeps_groups = match (&mut rule.consumer_groups, &taken.consumer_groups) {
+            (_, None) => false,
+            (None, Some(_)) => true,
+            (Some(names), Some(gone)) => {
+                if taken.may.contains(&Right::Subscribe) {
+                    names.retain(|name| !gone.contains(name));
+                }
+                !names.is_empty()
+            }
+        };
+        rule.may
+            .retain(|right| !taken.may.contains(right) || (keeps_groups && *right == Right::Subscribe));
+        if !rule.may.contains(&Right::Subscribe) {
+            rule.consumer_groups = None;
+        }
     }
     rules.retain(|rule| !rule.may.is_empty());
     *rules != before
@@ -113,7 +128,13 @@ pub(super) fn render(
     of_streams: &BTreeMap<&str, &[Rule]>,
     only: Option<&str>,
 ) -> String {
-    let row = |streams: String, rule: &Rule| vec![streams, who(rule), table::cell(&json!(rule.may))];
+    let row = |streams: String, rule: &Rule| {
+        let mut may = table::cell(&json!(rule.may));
+        if let Some(names) = &rule.consumer_groups {
+            may = format!("{may} (only the groups {})", table::cell(&json!(names)));
+        }
+        vec![streams, who(rule), may]
+    };
     let mut rows = Vec::new();
     for rule in of_cluster {
         let prefix = rule.prefix.as_deref().unwrap_or_default();
@@ -132,7 +153,7 @@ pub(super) fn render(
 
 #[cfg(test)]
 mod tests {
-    use felix_admin::Right::{self, Publish, Subscribe};
+    use felix_admin::Right::{Publish, Subscribe};
 
     use super::*;
 
@@ -188,6 +209,25 @@ mod tests {
         assert_eq!(notes.len(), expected.len(), "{notes:?}");
         for (note, (name, remedy)) in notes.iter().zip(expected) {
             assert!(note.contains(name) && note.ends_with(remedy), "{note}");
+        }
+    }
+
+    #[test]
+    fn subscribe_is_revoked_for_some_groups_or_for_all() {
+        let limited = |may: &[Right], names: &[&str]| Rule {
+            consumer_groups: Some(names.iter().map(ToString::to_string).collect()),
+            ..ann(may)
+        };
+        let mut rules = vec![ann(&[Subscribe])];
+        assert!(!revoke(&mut rules, &limited(&[Subscribe], &["payers"])));
+
+        rules = vec![limited(&[Publish, Subscribe], &["payers", "mailers"])];
+        assert!(revoke(&mut rules, &limited(&[Subscribe], &["payers"])));
+        assert_eq!(rules, [limited(&[Publish, Subscribe], &["mailers"])]);
+        for taken in [limited(&[Subscribe], &["mailers"]), ann(&[Subscribe])] {
+            let mut left = rules.clone();
+            assert!(revoke(&mut left, &taken));
+            assert_eq!(left, [ann(&[Publish])]);
         }
     }
 
