@@ -177,7 +177,7 @@ impl IncomingBatch {
         }
     }
 
-    /// Notes that its client may put the records into other batches when it retries, and so store some twice.
+    /// Notes that a retry may make its client hang, or store some records twice.
     #[must_use]
     pub const fn with_unsafe_retries(mut self) -> Self {
         self.has_unsafe_retries = true;

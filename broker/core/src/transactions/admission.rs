@@ -78,6 +78,14 @@ impl Binding {
     }
 }
 
+/// Checks the batch that has bound a connection. A client sends its earliest batch first, and librdkafka skips the sequences of records
+/// that an abort has left unsent.
+fn begin_at(batch: &IncomingBatch, producers: &mut Producers) -> Verdict {
+    let origin = batch.header().origin;
+    producers.skip_to(origin);
+    producers.check_sequence(origin, batch.header().offsets())
+}
+
 impl Transactions {
     /// Checks a batch's sequence and its transaction.
     pub(crate) fn check(
@@ -129,12 +137,14 @@ impl Transactions {
         }
         let is_newer = binding.connection.is_none_or(|bound| bound < connection);
         if is_newer && batch.has_unsafe_retries() {
+            let is_first = binding.connection.is_none();
             binding.bind_without_retry(connection, entry.transaction.number, verdict)?;
+            if is_first {
+                return Ok(begin_at(batch, producers));
+            }
         } else if binding.connection != Some(connection) {
             binding.require_retry(connection, origin.sequence)?;
-            // A client retries its earliest batch first. librdkafka skips the sequences of records that an abort has left unsent.
-            producers.skip_to(origin);
-            return Ok(producers.check_sequence(origin, batch.header().offsets()));
+            return Ok(begin_at(batch, producers));
         }
         match verdict {
             // The shard has caused this gap itself, and the missing batch will come again.

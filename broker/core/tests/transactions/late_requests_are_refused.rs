@@ -97,6 +97,26 @@ fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have
 }
 
 #[test]
+fn a_client_with_unsafe_retries_may_skip_sequences_only_with_its_first_batch() {
+    let mut leader = Leader::new(Reached::Synced);
+    leader.run(transaction(1, 1), ABORT);
+    leader.mark(AFTER_ABORT, Marker::Begin);
+    let numbered = |sequence| {
+        let batch = batch(origin(1, 0, sequence), 1, 1);
+        batch.in_transaction(1).with_unsafe_retries()
+    };
+    assert_eq!(
+        [5, 6].map(|sequence| leader.store(numbered(sequence))),
+        [Ok(4), Ok(5)]
+    );
+    assert_eq!(leader.offer(numbered(8)), None);
+    assert_eq!(
+        leader.acks.pop().unwrap().unwrap_err().code,
+        ErrorCode::SequenceGap
+    );
+}
+
+#[test]
 fn after_an_abort_a_retry_may_skip_sequences_which_are_then_never_acknowledged() {
     let mut leader = Leader::new(Reached::Synced);
     leader.run(transaction(1, 1), ABORT);

@@ -10,7 +10,7 @@ use felix_broker_service::{
     read::ShardReader,
     streams::Stream,
 };
-use felix_kafka_protocol::{ErrorCode, Refusal};
+use felix_kafka_protocol::{ErrorCode, Refusal, messages::api_versions::Software};
 use felix_wire::{Incarnation, ShardId, StreamName};
 use tokio::{time, time::Instant};
 
@@ -42,12 +42,8 @@ pub(super) struct Peer {
     pub(super) connected_to: (String, u16),
     /// The external port, if it has come through that.
     pub(super) external: Option<Arc<External>>,
-    /// See [`super::topic_ids`].
-    pub(super) gets_name_ids: bool,
-    /// Whether its ApiVersions has named the client.
-    pub(super) names_software: bool,
-    /// Whether its producer may abort and go on after a transaction's timeout.
-    pub(super) resumes_after_timeout: bool,
+    /// What its latest ApiVersions has named.
+    pub(super) software: Software,
 }
 
 pub(super) struct Client {

@@ -11,7 +11,10 @@ use felix_broker_service::{
     metrics::Limit,
     sockets::tcp_buffers::SocketPermit,
 };
-use felix_kafka_protocol::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
+use felix_kafka_protocol::{
+    ApiKey, ErrorCode,
+    messages::api_versions::{ApiVersionsResponse, Software},
+};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
     io,
@@ -172,9 +175,7 @@ async fn open_and_serve(
             connection: context.coordinator.number_connection(),
             connected_to: (host, local.port()),
             external: external.clone(),
-            gets_name_ids: false,
-            names_software: false,
-            resumes_after_timeout: false,
+            software: Software::Unnamed,
         };
         Connection {
             context,

@@ -44,9 +44,6 @@ const TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::fro
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting request checks whether it has to give up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// kafkajs chooses the partitions of records without keys anew at each retry. It can be recognized only by this version of Produce,
-/// and by naming no software.
-const KAFKAJS_VERSION: i16 = 7;
 
 /// A request whose batches the shards have taken or refused.
 pub(super) struct PendingProduce {
@@ -164,7 +161,7 @@ impl Offer<'_> {
         let mut stored = batch_to_store(self.client, &publisher.inner, converted);
         if batch.is_transactional() {
             stored = stored.in_transaction(self.client.peer.connection);
-            if self.version == KAFKAJS_VERSION && !self.client.peer.names_software {
+            if self.client.peer.software.has_unsafe_retries(self.version) {
                 stored = stored.with_unsafe_retries();
             }
         }

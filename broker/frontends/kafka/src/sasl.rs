@@ -82,11 +82,11 @@ impl Login {
         &self.context
     }
 
-    /// It has no effect once the session has begun.
     pub(super) fn note_software(&mut self, request: &ApiVersionsRequest) {
-        self.peer.gets_name_ids = request.refuses_changed_ids();
-        self.peer.names_software = request.names_software();
-        self.peer.resumes_after_timeout = request.resumes_after_timeout();
+        self.peer.software = request.software();
+        if let Some(client) = &mut self.client {
+            client.peer.software = self.peer.software;
+        }
     }
 
     /// Counts a request of a client that has yet to log in, and fails if there are too many.

@@ -15,7 +15,7 @@ use super::{
 
 /// The id by which this client knows a topic.
 pub(super) const fn seen_by(client: &Client, id: TopicId) -> TopicId {
-    if client.peer.gets_name_ids {
+    if client.peer.software.refuses_changed_ids() {
         id.name_id()
     } else {
         id

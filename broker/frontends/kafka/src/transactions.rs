@@ -84,7 +84,7 @@ fn caller(client: &Client, name: String, instance: ProducerIdAndEpoch) -> Caller
         id: own_id(client, name),
         instance,
         connection: client.peer.connection,
-        resumes_after_timeout: client.peer.resumes_after_timeout,
+        resumes_after_timeout: client.peer.software.resumes_after_timeout(),
     }
 }
 

@@ -9,23 +9,77 @@ pub struct ApiVersionsRequest {
     software_version: String,
 }
 
-impl ApiVersionsRequest {
-    /// Whether the client stops producing and committing for good when the id of a topic changes. franz-go does since 1.22.
-    pub fn refuses_changed_ids(&self) -> bool {
-        let numbers = self.software_version.strip_prefix("v1.");
-        let minor = numbers.and_then(|numbers| numbers.split('.').next()?.parse::<u32>().ok());
-        self.software_name == "kgo" && minor.is_some_and(|minor| minor >= 22)
+/// A client library, as far as the broker has to treat it differently.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Software {
+    /// It has not told which it is. Java's client tells that only after its login.
+    #[default]
+    Unnamed,
+    /// Kafka's own client, or Confluent's port of it to Rust.
+    Java,
+    /// franz-go.
+    FranzGo {
+        /// It stops producing and committing for good when the id of a topic changes, as it does since 1.22.
+        refuses_changed_ids: bool,
+    },
+    /// librdkafka, or a binding to it.
+    Librdkafka,
+    /// Any other one.
+    Other,
+}
+
+impl Software {
+    /// See [`Self::FranzGo`].
+    pub const fn refuses_changed_ids(self) -> bool {
+        matches!(
+            self,
+            Self::FranzGo {
+                refuses_changed_ids: true
+            }
+        )
     }
 
     /// Whether Kafka 4 lets the client abort and go on after a transaction's timeout. Others expect to be fenced: aiokafka and
     /// kafka-python would report commits that lack records.
-    pub fn resumes_after_timeout(&self) -> bool {
-        ["apache-kafka-java", "confluent-kafka-rust", "kgo"].contains(&self.software_name.as_str())
+    pub const fn resumes_after_timeout(self) -> bool {
+        matches!(self, Self::Java | Self::FranzGo { .. })
     }
 
-    /// False for clients that do not tell which they are.
-    pub const fn names_software(&self) -> bool {
-        !self.software_name.is_empty()
+    /// Whether it harms the client to retry a transactional batch that it has sent in this version of Produce.
+    ///
+    /// librdkafka never sends a retry that an abort has overtaken, and the abort waits for it. kafkajs chooses the partitions of records
+    /// without keys anew at each retry. It can be recognized only by its version of Produce.
+    pub const fn has_unsafe_retries(self, produce_version: i16) -> bool {
+        matches!(
+            (self, produce_version),
+            (Self::Librdkafka, _) | (Self::Unnamed, 7)
+        )
+    }
+}
+
+impl ApiVersionsRequest {
+    /// The client library that has sent this.
+    pub fn software(&self) -> Software {
+        let (name, version) = (self.software_name.as_str(), self.software_version.as_str());
+        match name {
+            "" => Software::Unnamed,
+            "apache-kafka-java" | "confluent-kafka-rust" => Software::Java,
+            "kgo" => {
+                let numbers = version.strip_prefix("v1.");
+                let minor = numbers.and_then(|numbers| numbers.split('.').next()?.parse::<u32>().ok());
+                Software::FranzGo {
+                    refuses_changed_ids: minor.is_some_and(|minor| minor >= 22),
+                }
+            }
+            // librdkafka asks its bindings to keep its own version in theirs.
+            _ if name.starts_with("confluent-kafka-")
+                || name.contains("rdkafka")
+                || version.contains("rdkafka") =>
+            {
+                Software::Librdkafka
+            }
+            _ => Software::Other,
+        }
     }
 }
 
@@ -65,6 +119,34 @@ impl Encode for ApiVersionsResponse {
         });
         if version >= 1 {
             out.no_throttle();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_librdkafka_and_kafkajs_are_spared_retries() {
+        for (name, version, produce_version, is_spared) in [
+            ("librdkafka", "2.0.2", 7, true),
+            ("confluent-kafka-go", "2.6.0", 10, true),
+            ("waterdrop", "v2.8.0-librdkafka-v2.5.3", 10, true),
+            ("", "", 7, true),
+            ("", "", 9, false),
+            ("confluent-kafka-rust", "0.1.0", 11, false),
+            ("sarama", "1.46.0", 7, false),
+        ] {
+            let request = ApiVersionsRequest {
+                software_name: name.to_owned(),
+                software_version: version.to_owned(),
+            };
+            assert_eq!(
+                request.software().has_unsafe_retries(produce_version),
+                is_spared,
+                "{name}"
+            );
         }
     }
 }

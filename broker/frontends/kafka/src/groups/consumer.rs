@@ -62,7 +62,7 @@ async fn take_heartbeat(
             topics: &CatalogueTopics(&client.broker.catalogue().current()),
             matched: matched.map(|topics| (catalogue.version(), topics)),
         };
-        if client.peer.gets_name_ids {
+        if client.peer.software.refuses_changed_ids() {
             groups.heartbeat_with_name_ids(heartbeat, now, room)
         } else {
             groups.consumer_heartbeat(&heartbeat, now, room)
