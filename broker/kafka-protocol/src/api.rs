@@ -58,7 +58,7 @@ apis! {
     // Served from version 3. Without the older ones in the list, librdkafka silently stops compressing.
     Produce = 0, 0..=9, flexible from 9;
     // Later versions name topics only by id.
-    Fetch = 1, 4..=12, flexible from 12;
+    Fetch = 1, 4..=13, flexible from 12;
     ListOffsets = 2, 1..=7, flexible from 6;
     // librdkafka sizes its buffer by the response. Below version 10, a topic that does not exist takes too few bytes for that.
     Metadata = 3, 0..=13, flexible from 9;

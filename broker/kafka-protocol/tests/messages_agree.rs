@@ -193,13 +193,21 @@ fn produce() {
 
 #[test]
 fn fetch() {
-    use theirs::fetch_request::{FetchPartition as Partition, FetchTopic};
+    use theirs::fetch_request::{FetchPartition as Partition, FetchTopic as TheirTopic};
+    fn topics<P>(partition: P) -> Vec<FetchTopic<P>> {
+        vec![FetchTopic {
+            name: "orders".to_owned(),
+            id: None,
+            partitions: vec![partition],
+        }]
+    }
     let partition = Partition::default()
         .with_partition(3)
         .with_fetch_offset(40)
         .with_partition_max_bytes(50);
-    let topic = FetchTopic::default()
+    let topic = TheirTopic::default()
         .with_topic(orders())
+        .with_topic_id("00000000-0000-0000-0000-000000000007".parse().unwrap())
         .with_partitions(vec![partition]);
     let request = theirs::FetchRequest::default()
         .with_max_wait_ms(5)
@@ -230,17 +238,23 @@ fn fetch() {
         log_start_offset: 2,
         records: records.clone(),
     };
-    let response = FetchResponse {
+    let mut response = FetchResponse {
         error: ErrorCode::None,
         topics: topics(fetched),
     };
     for version in ApiKey::Fetch.versions() {
-        let expected = FetchRequest {
+        let mut expected = FetchRequest {
             takes_zstd: version >= 10,
             ..expected.clone()
         };
+        if version >= 13 {
+            expected.topics[0].name.clear();
+            expected.topics[0].id = Some(TopicId(7));
+            response.topics[0].id = Some(TopicId(7));
+        }
         assert_eq!(read::<FetchRequest>(&request, version), expected);
         let response: theirs::FetchResponse = written(&response, version);
+        assert_eq!(response.responses[0].topic_id.as_u128() == 7, version >= 13);
         let partition = &response.responses[0].partitions[0];
         assert_eq!(
             (

@@ -11,7 +11,10 @@ use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka_protocol::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{coordinator::Coordinator, metrics::KafkaMetrics, passwords::Passwords, share::Sessions};
+use crate::{
+    coordinator::Coordinator, metrics::KafkaMetrics, passwords::Passwords, share::Sessions,
+    topic_ids::NameIndex,
+};
 
 /// What all connections of Kafka's clients share.
 pub struct KafkaContext {
@@ -28,6 +31,7 @@ pub struct KafkaContext {
     pub(super) advertised: Option<String>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) share_sessions: Sessions,
+    pub(super) topic_names: NameIndex,
     pub(super) topics: TopicSwitches,
 }
 
@@ -81,6 +85,7 @@ impl KafkaContext {
             advertised,
             coordinator,
             share_sessions: Sessions::default(),
+            topic_names: NameIndex::default(),
             topics,
         }
     }

@@ -10,17 +10,14 @@ use std::{future::poll_fn, pin::pin, sync::atomic::AtomicBool, task::Poll, time:
 use felix_broker_service::access::Action;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode,
-    messages::{
-        Topic,
-        fetch::{FetchPartition, FetchRequest, FetchResponse, Fetched},
-    },
+    messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, Fetched},
 };
 use felix_wire::{Incarnation, ShardId};
 use parking_lot::Mutex;
 use tokio::{time, time::Instant};
 
 use super::client::Client;
-use crate::partition::Partition;
+use crate::{partition::Partition, topic_ids};
 use reading::{Reading, Room};
 
 pub(super) use caught_up::CaughtUpPartitions;
@@ -93,8 +90,9 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
                 client.context.count_error(ApiKey::Fetch, fetched.error);
             }
         });
-    let topics = found.iter().map(|topic| Topic {
+    let topics = found.iter().map(|topic| FetchTopic {
         name: topic.name.clone(),
+        id: topic.id,
         partitions: fetched.by_ref().take(topic.partitions.len()).collect(),
     });
     FetchResponse {
@@ -105,21 +103,30 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
 
 async fn find_all(
     client: &Client,
-    topics: Vec<Topic<FetchPartition>>,
+    topics: Vec<FetchTopic<FetchPartition>>,
     deadline: Instant,
-) -> Vec<Topic<Found>> {
+) -> Vec<FetchTopic<Found>> {
     let mut found = Vec::with_capacity(topics.len());
-    for Topic {
+    for FetchTopic {
         name,
+        id,
         partitions: asked,
     } in topics
     {
+        let named = id.map(|id| topic_ids::name_to_fetch(client, id));
+        let topic = named.as_ref().map_or(Some(name.as_str()), Option::as_deref);
         let mut partitions = Vec::with_capacity(asked.len());
         for asked in asked {
-            let partition = client.partition(&name, asked.index, Action::Read, deadline).await;
-            partitions.push((asked, partition.map_err(|refusal| refusal.code)));
+            let partition = match topic {
+                Some(topic) => {
+                    let partition = client.partition(topic, asked.index, Action::Read, deadline).await;
+                    partition.map_err(|refusal| refusal.code)
+                }
+                None => Err(ErrorCode::UnknownTopicId),
+            };
+            partitions.push((asked, partition));
         }
-        found.push(Topic { name, partitions });
+        found.push(FetchTopic { name, id, partitions });
     }
     found
 }

@@ -3,10 +3,14 @@
 //! Running clients have to outlive a restore and a recreation of their topic. So a client that refuses a changed id gets
 //! [name ids](TopicId::name_id).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use felix_catalogue::Catalogue;
 use felix_kafka_protocol::TopicId;
+use parking_lot::Mutex;
 
 use super::{
     client::{Client, stream_name},
@@ -28,6 +32,28 @@ pub(super) fn of(client: &Client, catalogue: &Catalogue, name: &str) -> TopicId 
     entry.map_or(TopicId::NONE, |entry| {
         seen_by(client, TopicId::of(name, entry.created_at_ms))
     })
+}
+
+/// The topics by their name ids, and the version of the catalogue that had them. Without it, each Fetch would hash all names.
+#[derive(Default)]
+pub(super) struct NameIndex(Mutex<(u64, BTreeMap<TopicId, Arc<str>>)>);
+
+/// The topic that a Fetch reads for this id. That may have been created again since, as with a Fetch that gives the name.
+pub(super) fn name_to_fetch(client: &Client, id: TopicId) -> Option<Arc<str>> {
+    let (version, names) = &mut *client.context.topic_names.0.lock();
+    if !names.contains_key(&id.name_id()) {
+        let catalogue = client.broker.catalogue().current();
+        if std::mem::replace(version, catalogue.version()) != catalogue.version() {
+            let topics = catalogue
+                .streams()
+                .keys()
+                .filter(|name| stream_name(name).is_ok());
+            *names = topics
+                .map(|name| (TopicId::of(name, 0), name.as_str().into()))
+                .collect();
+        }
+    }
+    names.get(&id.name_id()).cloned()
 }
 
 /// The topics that some ids stand for.

@@ -2,8 +2,22 @@
 
 use bytes::Bytes;
 
-use super::{Topic, transactional::IsolationLevel};
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
+use super::transactional::IsolationLevel;
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, TopicId, Writer};
+
+/// From this version on, topics are given by their ids.
+const FIRST_VERSION_WITH_IDS: i16 = 13;
+
+/// A topic of a request or a response. It has either a name or an id, depending on the version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchTopic<P> {
+    /// Empty in a version with ids.
+    pub name: String,
+    /// `None` in a version with names.
+    pub id: Option<TopicId>,
+    /// The entries of its partitions.
+    pub partitions: Vec<P>,
+}
 
 /// Asks for the records of some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +35,7 @@ pub struct FetchRequest {
     /// Whether the version allows batches with zstd in the response. Older consumers may not know that codec.
     pub takes_zstd: bool,
     /// The partitions.
-    pub topics: Vec<Topic<FetchPartition>>,
+    pub topics: Vec<FetchTopic<FetchPartition>>,
 }
 
 /// Where to read one partition.
@@ -33,6 +47,28 @@ pub struct FetchPartition {
     pub offset: i64,
     /// The limit for this partition. The response's first batch may exceed it.
     pub max_bytes: i32,
+}
+
+impl Decode for FetchPartition {
+    fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let index = body.i32("partition")?;
+        if version >= 9 {
+            body.i32("current_leader_epoch")?;
+        }
+        let offset = body.i64("fetch_offset")?;
+        if version >= 12 {
+            body.i32("last_fetched_epoch")?;
+        }
+        if version >= 5 {
+            body.i64("log_start_offset")?;
+        }
+        let max_bytes = body.i32("partition_max_bytes")?;
+        Ok(Self {
+            index,
+            offset,
+            max_bytes,
+        })
+    }
 }
 
 impl Decode for FetchRequest {
@@ -51,24 +87,14 @@ impl Decode for FetchRequest {
                 session_id = 0;
             }
         }
-        let topics = Topic::decode_all(body, |body| {
-            let index = body.i32("partition")?;
-            if version >= 9 {
-                body.i32("current_leader_epoch")?;
-            }
-            let offset = body.i64("fetch_offset")?;
-            if version >= 12 {
-                body.i32("last_fetched_epoch")?;
-            }
-            if version >= 5 {
-                body.i64("log_start_offset")?;
-            }
-            let max_bytes = body.i32("partition_max_bytes")?;
-            Ok(FetchPartition {
-                index,
-                offset,
-                max_bytes,
-            })
+        let topics = body.structs("topics", |body| {
+            let (name, id) = if version >= FIRST_VERSION_WITH_IDS {
+                (String::new(), Some(TopicId(body.i128("topic_id")?)))
+            } else {
+                (body.string("topic")?, None)
+            };
+            let partitions = body.structs("partitions", |body| FetchPartition::decode(body, version))?;
+            Ok(FetchTopic { name, id, partitions })
         })?;
         Ok(Self {
             max_wait_ms,
@@ -88,7 +114,7 @@ pub struct FetchResponse {
     /// An error of the whole request.
     pub error: ErrorCode,
     /// In the order of the request.
-    pub topics: Vec<Topic<Fetched>>,
+    pub topics: Vec<FetchTopic<Fetched>>,
 }
 
 /// The records of one partition.
@@ -116,21 +142,32 @@ impl Encode for FetchResponse {
             // No session.
             out.i32(0);
         }
-        Topic::encode_all(&self.topics, out, |out, partition| {
-            out.i32(partition.index);
-            out.error(partition.error);
-            out.i64(partition.high_watermark);
-            out.i64(partition.last_stable_offset);
-            if version >= 5 {
-                out.i64(partition.log_start_offset);
+        out.structs(&self.topics, |out, topic| {
+            if version >= FIRST_VERSION_WITH_IDS {
+                out.i128(topic.id.unwrap_or(TopicId::NONE).0);
+            } else {
+                out.string(&topic.name);
             }
-            // The broker leaves aborted records out, so it lists no aborted transactions.
-            out.empty_array();
-            if version >= 11 {
-                // No preferred replica.
-                out.i32(-1);
-            }
-            out.bytes(&partition.records);
+            out.structs(&topic.partitions, |out, partition| partition.encode(out, version));
         });
+    }
+}
+
+impl Encode for Fetched {
+    fn encode(&self, out: &mut Writer, version: i16) {
+        out.i32(self.index);
+        out.error(self.error);
+        out.i64(self.high_watermark);
+        out.i64(self.last_stable_offset);
+        if version >= 5 {
+            out.i64(self.log_start_offset);
+        }
+        // The broker leaves aborted records out, so it lists no aborted transactions.
+        out.empty_array();
+        if version >= 11 {
+            // No preferred replica.
+            out.i32(-1);
+        }
+        out.bytes(&self.records);
     }
 }
