@@ -60,6 +60,7 @@ fn run_program(
         .with_env_filter(filter)
         .with_writer(felix_logging::stderr)
         .log_internal_errors(false)
+        .with_ansi(false)
         .init();
     let report = |Failure { error, code }| {
         felix_logging::eprintln!("{name}: {error:#}");

@@ -37,7 +37,8 @@ fn start_log(format: LogFormat, level: &str) -> anyhow::Result<()> {
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(felix_logging::stderr)
-        .log_internal_errors(false);
+        .log_internal_errors(false)
+        .with_ansi(false);
     match format {
         LogFormat::Json => log.json().flatten_event(true).init(),
         LogFormat::Text => log.init(),

@@ -31,8 +31,9 @@ impl Subscriber for Queue {
             "message" => parts.insert(0, format!("{value:?}")),
             name => parts.push(format!("{name}: {value:?}")),
         });
+        let text = felix_logging::one_line(&parts.join("; ")).into_owned();
         self.0
-            .try_send((*event.metadata().level() <= Level::WARN, parts.join("; ")))
+            .try_send((*event.metadata().level() <= Level::WARN, text))
             .ok();
     }
 

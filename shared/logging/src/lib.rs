@@ -5,6 +5,7 @@
 //! [`eprint!`](crate::eprint) here do not panic. A program whose results go only to standard output should use the standard ones,
 //! so that a failed write is noticed.
 
+mod escape;
 mod lines;
 
 use std::{
@@ -15,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+pub use escape::one_line;
 use lines::Lines;
 
 /// Timeout for writing the last lines when a program ends.
@@ -46,7 +48,7 @@ fn report_dropped(lines: u64) {
     tracing::warn!(lines, "log lines were dropped: nobody took them in time");
 }
 
-/// Standard error, as the writer of `tracing_subscriber`.
+/// Standard error, as the writer of `tracing_subscriber`. Each event becomes [one line](one_line), so it cannot have colours.
 pub fn stderr() -> Stderr {
     Stderr
 }
@@ -56,11 +58,10 @@ pub fn stderr() -> Stderr {
 pub struct Stderr;
 
 impl Write for Stderr {
-    /// Accepts all bytes at once, and never fails.
+    /// Takes one whole event, and never fails.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if !LINES.add(bytes) {
-            io::stderr().write_all(bytes).ok();
-        }
+        let event = String::from_utf8_lossy(bytes);
+        to_stderr(format_args!("{}\n", one_line(event.trim_end_matches('\n'))));
         Ok(bytes.len())
     }
 
@@ -79,7 +80,10 @@ pub fn to_stdout(text: fmt::Arguments<'_>) {
 #[doc(hidden)]
 pub fn to_stderr(text: fmt::Arguments<'_>) {
     // Write the text with one call, so that the lines of several threads do not mix.
-    Stderr.write_all(text.to_string().as_bytes()).ok();
+    let text = text.to_string();
+    if !LINES.add(text.as_bytes()) {
+        io::stderr().write_all(text.as_bytes()).ok();
+    }
 }
 
 /// Writes a line to standard output if that is possible.
