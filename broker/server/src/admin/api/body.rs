@@ -11,6 +11,12 @@ use serde_json::Value;
 
 use super::error::ApiError;
 
+/// Maximum memory for the values of a body. The longest list of rules that the catalogue takes needs two thirds of that.
+const MAX_PARSED_BYTES: usize = 32 << 20;
+/// About how much memory a parsed object takes, and any other value.
+const OBJECT_BYTES: usize = 192;
+const VALUE_BYTES: usize = 64;
+
 /// Like [`Json`], but it accepts a byte order mark, and rejects with an error of the API.
 pub(super) struct JsonBody<T>(pub(super) T);
 
@@ -41,7 +47,21 @@ async fn read(request: Request) -> Result<(Parts, Bytes), ApiError> {
     let (head, body) = request.into_parts();
     let sent = Bytes::from_request(Request::from_parts(head.clone(), body), &()).await;
     let sent = sent.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
+    if parsed_bytes(&sent) > MAX_PARSED_BYTES {
+        let message = "has too many values; shorten its lists, or send them in several requests";
+        return Err(ApiError::invalid("body", message.to_owned()));
+    }
     Ok((head, sent))
+}
+
+/// An estimate from above. The limits of lists are checked only after parsing, and `{},` takes 50 times its size then.
+fn parsed_bytes(json: &[u8]) -> usize {
+    let bytes_of = |byte: &u8| match byte {
+        b'{' => OBJECT_BYTES,
+        b'[' | b',' => VALUE_BYTES,
+        _ => 0,
+    };
+    json.iter().map(bytes_of).sum()
 }
 
 async fn parse<T: DeserializeOwned>(head: Parts, sent: Bytes) -> Result<T, ApiError> {
