@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
@@ -11,10 +11,12 @@ use felix_wire::{ErrorKind, Incarnation, Offset, ShardId, Version};
 use crate::error::PublishError;
 use crate::lock::lock;
 use crate::record::{IdReceipt, Receipt, StreamHash, VersionedReceipt};
+use crate::undelivered::Tally;
 
 /// Resolves when the broker has acknowledged or refused the record, or when it is clear that the outcome will stay unknown.
 ///
-/// The record is sent whether or not this future is awaited. Dropping it only discards the result.
+/// The record is sent whether or not this future is awaited. If it is dropped and the record fails, the client counts that in its
+/// [state](crate::ClientState::dropped_records), and warns.
 #[must_use = "a record is only known to be stored once its acknowledgement has been awaited"]
 #[derive(Debug)]
 pub struct Ack {
@@ -182,7 +184,11 @@ impl Future for VersionedAck {
 /// reports them, so that no record fails silently. The count is never reset, because each clone of a publisher reports failures
 /// independently.
 #[derive(Debug, Default)]
-pub(crate) struct UnreportedFailures(Mutex<Failures>);
+pub(crate) struct UnreportedFailures {
+    failures: Mutex<Failures>,
+    /// `None` for a requester, whose callers stop waiting before their requests fail.
+    tally: Option<Arc<Tally>>,
+}
 
 #[derive(Debug, Default)]
 struct Failures {
@@ -196,9 +202,16 @@ struct Failures {
 }
 
 impl UnreportedFailures {
+    pub(crate) fn new(tally: Option<Arc<Tally>>) -> Arc<Self> {
+        Arc::new(Self {
+            failures: Mutex::default(),
+            tally,
+        })
+    }
+
     /// The number of records that have failed so far.
     pub(crate) fn records(&self) -> u64 {
-        let mut failures = lock(&self.0);
+        let mut failures = lock(&self.failures);
         failures.reads += 1;
         failures.records
     }
@@ -206,7 +219,7 @@ impl UnreportedFailures {
     /// The number of records that have failed after the first `reported`, and the most severe of their errors.
     pub(crate) fn after(&self, reported: u64) -> Option<(u64, PublishError)> {
         let new = self.records().checked_sub(reported).filter(|new| *new > 0)?;
-        let mut failures = lock(&self.0);
+        let mut failures = lock(&self.failures);
         failures.flushed = failures.flushed.max(reported + new);
         let mut latest = failures.latest.iter().rev().flatten();
         let (_, error) = latest.find(|(records, _)| *records > reported)?;
@@ -215,13 +228,13 @@ impl UnreportedFailures {
 
     /// Like [`Self::after`], for the failures that no flush has reported.
     pub(crate) fn take_unflushed(&self) -> Option<(u64, PublishError)> {
-        let flushed = lock(&self.0).flushed;
+        let flushed = lock(&self.failures).flushed;
         self.after(flushed)
     }
 
     /// Records a failure, and returns the current value of `reads`.
     fn add(&self, records: u32, error: &PublishError) -> u64 {
-        let mut failures = lock(&self.0);
+        let mut failures = lock(&self.failures);
         failures.records += u64::from(records);
         let after = failures.records;
         if let Some(latest) = failures.latest.get_mut(severity(error)) {
@@ -232,7 +245,7 @@ impl UnreportedFailures {
 
     /// Subtracts a failure that an [`Ack`] has reported, unless the count was read since. `reads` is what [`Self::add`] returned.
     fn remove(&self, records: u32, reads: u64) {
-        let mut failures = lock(&self.0);
+        let mut failures = lock(&self.failures);
         if failures.reads == reads {
             failures.records = failures.records.saturating_sub(records.into());
             let left = failures.records;
@@ -288,6 +301,8 @@ enum Outcome {
     Failed {
         error: PublishError,
         reads: u64,
+        /// The number of records whose [`Ack`] has not reported the error.
+        unread: AtomicU32,
     },
     /// The stream has grown. For each record, this has its new batch and its index there.
     Forwarded(Vec<(Arc<BatchAck>, u32)>),
@@ -334,7 +349,10 @@ impl BatchAck {
     }
 
     /// Resolves all futures: the batch is stored. Each batch is resolved once.
-    pub(crate) fn acknowledged(&self, ack: felix_wire::Ack, incarnation: Incarnation) {
+    pub(crate) fn acknowledged(&self, ack: felix_wire::Ack, incarnation: Incarnation, records: u32) {
+        if let Some(tally) = &self.unreported.tally {
+            tally.add_delivered(records);
+        }
         self.resolve(Outcome::Stored(ack, incarnation));
     }
 
@@ -346,18 +364,20 @@ impl BatchAck {
             duplicate: false,
             ancestor: None,
         };
-        self.acknowledged(ack, Incarnation(1));
+        self.acknowledged(ack, Incarnation(1), 1);
     }
 
     /// Resolves all futures: the batch, which has `records` records, has failed.
     pub(crate) fn failed(&self, error: PublishError, records: u32) {
         let reads = self.unreported.add(records, &error);
-        self.resolve(Outcome::Failed { error, reads });
+        let unread = records.into();
+        self.resolve(Outcome::Failed { error, reads, unread });
     }
 
     /// Records that an [`Ack`] has reported the failure of `records` records to its user.
     fn reported(&self, records: u32) {
-        if let Some(Outcome::Failed { reads, .. }) = self.outcome.get() {
+        if let Some(Outcome::Failed { reads, unread, .. }) = self.outcome.get() {
+            unread.fetch_sub(records, Ordering::Relaxed);
             self.unreported.remove(records, *reads);
         }
     }
@@ -411,6 +431,17 @@ impl BatchAck {
             }
         }
         slot.unwrap_or_default()
+    }
+}
+
+/// The last [`Ack`] is gone, so nobody will read the outcome any more.
+impl Drop for BatchAck {
+    fn drop(&mut self) {
+        if let Some(Outcome::Failed { error, unread, .. }) = self.outcome.get_mut()
+            && let Some(tally) = &self.unreported.tally
+        {
+            tally.add_failed((*unread.get_mut()).into(), error);
+        }
     }
 }
 

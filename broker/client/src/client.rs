@@ -13,18 +13,23 @@ use crate::error::{ConnectError, MayCome, MetadataError};
 use crate::get::KnownStreams;
 use crate::group::GroupBuilder;
 use crate::link::Links;
-use crate::publisher::PublisherBuilder;
+use crate::publisher::{FireAndForgets, PublisherBuilder};
 use crate::requester::RequesterBuilder;
 use crate::state::{ClientState, StateChanges, TransactionWaits};
 use crate::subscription::SubscribeBuilder;
 use crate::table::TableBuilder;
 use crate::transport::Transport;
+use crate::waiting::Wait;
+
+/// A client that is dropped while it connects in the background stays open for this long.
+const BACKGROUND_ATTEMPT: Duration = Duration::from_secs(2);
 
 /// A client of one broker, and through it of the whole cluster.
 #[derive(Clone)]
 pub struct Client {
     links: Arc<Links>,
     known_streams: Arc<KnownStreams>,
+    fire_and_forgets: Arc<FireAndForgets>,
     timeouts: Timeouts,
 }
 
@@ -71,12 +76,35 @@ impl Client {
         Self {
             links: Arc::new(links),
             known_streams: Arc::default(),
+            fire_and_forgets: Arc::default(),
             timeouts,
         }
     }
 
     pub(crate) async fn first_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
-        self.links.get_within(timeout).await.map(drop)
+        let connecting = self.links.get_within(timeout);
+        let wait = Wait::new(&self.links, None);
+        wait.warning_meanwhile(connecting).await.map(drop)
+    }
+
+    /// Tries to connect until that succeeds or the client is closed, even after a refusal. Its cause may be mended meanwhile.
+    pub(crate) fn connect_in_background(&self) -> impl Future<Output = ()> + use<> {
+        let wait = Wait::new(&self.links, None);
+        let client = Arc::downgrade(&self.links);
+        async move {
+            let attempts = async {
+                let mut pauses = Backoff::default();
+                while let Some(links) = client.upgrade().filter(|links| !links.is_closed()) {
+                    match links.get_within(BACKGROUND_ATTEMPT).await {
+                        Ok(_) => return,
+                        Err(error) => wait.note(&error),
+                    }
+                    drop(links);
+                    sleep(pauses.next_pause()).await;
+                }
+            };
+            wait.warning_meanwhile(attempts).await;
+        }
     }
 
     /// Returns a builder for a publisher to a stream.
@@ -122,13 +150,26 @@ impl Client {
     /// Fetches the metadata of a stream: its incarnation, its class and its number of shards.
     pub async fn metadata(&self, stream: &str) -> Result<Metadata, MetadataError> {
         let stream = StreamName::new(stream)?;
-        self.when_ready(|| self.links.metadata(&stream)).await
+        self.when_ready(stream.as_str(), || self.links.metadata(&stream))
+            .await
     }
 
     /// Repeats `attempt` until the ready timeout expires, as long as it fails only because the broker, the stream or the right to
     /// it does not exist yet.
     pub(crate) async fn when_ready<T, E: MayCome, F: Future<Output = Result<T, E>>>(
         &self,
+        stream: &str,
+        attempt: impl FnMut() -> F,
+    ) -> Result<T, E> {
+        let wait = Wait::new(&self.links, Some(stream));
+        // The box keeps the futures of all callers small.
+        wait.warning_meanwhile(Box::pin(self.repeat_until_ready(&wait, attempt)))
+            .await
+    }
+
+    async fn repeat_until_ready<T, E: MayCome, F: Future<Output = Result<T, E>>>(
+        &self,
+        wait: &Wait,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
         let until = Instant::now() + self.timeouts.ready;
@@ -141,7 +182,7 @@ impl Client {
             if Instant::now() + pause >= until {
                 break;
             }
-            tracing::debug!(%error, "waiting for a broker or a stream that is not available yet");
+            wait.note(error);
             sleep(pause).await;
             let Ok(next) = timeout_at(until, attempt()).await else {
                 break;
@@ -217,6 +258,10 @@ impl Client {
 
     pub(crate) fn links(&self) -> &Arc<Links> {
         &self.links
+    }
+
+    pub(crate) fn fire_and_forgets(&self) -> &FireAndForgets {
+        &self.fire_and_forgets
     }
 
     pub(crate) fn known_streams(&self) -> &KnownStreams {

@@ -1,6 +1,7 @@
 //! Closes a [`Client`], with or without a wait for the records of its publishers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::ack::outcome_of;
 use crate::client::Client;
@@ -9,7 +10,7 @@ use crate::shard_publisher::ShardPublisher;
 
 impl Client {
     /// Closes all publishers, waits until their records are acknowledged or have failed, and then closes all connections. That takes
-    /// at most about the delivery timeout. It logs the error that [`try_close`](Self::try_close) would return.
+    /// at most about the delivery timeout. A [`FireAndForget`](crate::FireAndForget) publisher gets 5 s. It logs the error that [`try_close`](Self::try_close) would return.
     pub async fn close(&self) {
         if let Err(error) = self.try_close().await {
             tracing::error!(%error, "the client is closed, and some of its records have failed");
@@ -19,6 +20,7 @@ impl Client {
     /// Closes the client like [`close`](Self::close). Fails with [`NotAcknowledged`](PublishError::NotAcknowledged) if records have
     /// failed, and neither their [`Ack`](crate::Ack) nor a [`flush`](crate::Publisher::flush) has reported that.
     pub async fn try_close(&self) -> Result<(), PublishError> {
+        self.close_fire_and_forget(self.delivery_timeout()).await;
         let drained = self.drain_publishers().await;
         self.abort().await;
         outcome_of(
@@ -30,7 +32,15 @@ impl Client {
 
     /// Closes all connections at once. Unacknowledged records fail.
     pub async fn abort(&self) {
+        self.close_fire_and_forget(Duration::ZERO).await;
         self.links().close().await;
+        self.links().undelivered().warn_now();
+    }
+
+    /// Closes all fire-and-forget publishers. Python's package needs it, because that closes the other publishers itself.
+    #[doc(hidden)]
+    pub async fn close_fire_and_forget(&self, timeout: Duration) {
+        self.fire_and_forgets().close(timeout).await;
     }
 
     /// Returns the publishers of all shards once they hold no record. A growth hands records on to new ones, so it looks again.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use felix_wire::{Unpack, shard_of_key};
 use rustls::RootCertStore;
 use rustls::pki_types::ServerName;
+use tokio::runtime::Handle;
 
 use crate::client::Client;
 use crate::connect::{Authorities, Dialer, parse_addresses, system_roots, tls_config};
@@ -56,6 +57,7 @@ pub struct Builder {
     renewal_interval: Duration,
     connect_timeout: Duration,
     ready_timeout: Duration,
+    is_in_background: bool,
     delivery_timeout: Duration,
     unread_bytes: u64,
     agent: String,
@@ -78,6 +80,7 @@ impl Builder {
             renewal_interval: RENEWAL_INTERVAL,
             connect_timeout: CONNECT_TIMEOUT,
             ready_timeout: Duration::ZERO,
+            is_in_background: false,
             delivery_timeout: DELIVERY_TIMEOUT,
             unread_bytes: credit::DEFAULT_BUDGET,
             agent: concat!("felix-client/", env!("CARGO_PKG_VERSION")).to_owned(),
@@ -249,16 +252,38 @@ impl Builder {
     /// Connects. Refusals and timeouts are retried until the connect timeout; a wrong certificate is not.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let timeout = self.connect_timeout.max(self.ready_timeout);
+        let client = self.build()?;
+        client.first_connection(timeout).await?;
+        Ok(client)
+    }
+
+    /// Returns the client at once, so that a service can start while the brokers are away. It keeps trying to connect, and warns
+    /// while that fails. Its calls wait for the connection as they do after a lost one.
+    ///
+    /// It fails only for a wrong setting, or outside a tokio runtime. The files of the CA and the token may appear later.
+    pub fn connect_in_background(mut self) -> Result<Client, ConnectError> {
+        let runtime = Handle::try_current().map_err(|_| ConnectError::no_runtime("connect_in_background"))?;
+        self.is_in_background = true;
+        let client = self.build()?;
+        runtime.spawn(client.connect_in_background());
+        Ok(client)
+    }
+
+    fn build(self) -> Result<Client, ConnectError> {
         let timeouts = Timeouts {
             delivery: self.delivery_timeout,
             ready: self.ready_timeout,
         };
         let dialers = self.dialers()?;
-        let tokens = |source| Tokens::new(source, self.renewal_interval, !self.ready_timeout.is_zero());
+        let awaits_files = self.awaits_files();
+        let tokens = |source| Tokens::new(source, self.renewal_interval, awaits_files);
         let links = Links::new(dialers, self.token.map(tokens), self.unread_bytes);
-        let client = Client::new(links, timeouts);
-        client.first_connection(timeout).await?;
-        Ok(client)
+        Ok(Client::new(links, timeouts))
+    }
+
+    /// Whether the files of the CA and the token need not exist yet.
+    const fn awaits_files(&self) -> bool {
+        self.is_in_background || !self.ready_timeout.is_zero()
     }
 
     /// One dialer for each address.
@@ -305,8 +330,7 @@ impl Builder {
             Some(path) => Authorities::File(path.clone(), Arc::new(roots)),
             None => Authorities::Given(tls_config(&self.ca_pem.clone().unwrap_or_default(), roots)?),
         };
-        // Without a ready timeout, the CA file has to exist now.
-        if self.ready_timeout.is_zero() {
+        if !self.awaits_files() {
             authorities.tls()?;
         }
         Ok(authorities)

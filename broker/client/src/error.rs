@@ -160,6 +160,12 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
+    /// The error of a call that starts a task, outside a runtime.
+    pub(crate) fn no_runtime(name: &'static str) -> Self {
+        let reason = "needs a tokio runtime; call it in one, or after Handle::enter".to_owned();
+        Self::Setting { name, reason }
+    }
+
     /// Whether to retry.
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -397,7 +403,7 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
         );
     }
     let meaning = if code == ErrorCode::UnknownStream {
-        "there is no stream of this name; create it, or let the client wait for it with ready_timeout."
+        "there is no stream of this name; check the name, or create it. A client waits for it only as long as its ready_timeout."
     } else if code == ErrorCode::NotLeader {
         "the shard's leader is unavailable, or the broker has no room to forward this client to it; try again, and check that the client reaches all brokers."
     } else if code == ErrorCode::Forbidden {

@@ -117,7 +117,7 @@ impl Client {
         }
         let name = StreamName::new(stream)?;
         // The box keeps the future of a get small.
-        let layout = Box::pin(self.when_ready(|| self.links().describe(&name))).await?;
+        let layout = Box::pin(self.when_ready(stream, || self.links().describe(&name))).await?;
         let routes = Route::to_shards(self.links(), &layout.metadata);
         let known = Arc::new(KnownStream {
             layout,

@@ -63,6 +63,8 @@ mod subscription;
 mod table;
 mod token;
 mod transport;
+mod undelivered;
+mod waiting;
 
 pub use ack::{Ack, IdAck, VersionedAck};
 pub use client::{BrokerIdentity, Client, TransportStats};
@@ -78,7 +80,9 @@ pub use felix_wire::{
 pub use get::Entry;
 pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError, SettleError, ShardChange};
 pub use position::{ParsePositionError, Position};
-pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendError};
+pub use publisher::{
+    Batch, Counts, FireAndForget, Publisher, PublisherBuilder, PushBatchError, TrySendError,
+};
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{
     Delivery, Gap, IdReceipt, Payload, Receipt, Received, ReceivedHeaders, Record, VersionedReceipt,
@@ -95,6 +99,7 @@ const _: () = {
     is_shared::<(Client, Builder, ClientState, StateChanges)>();
     is_shared::<(
         Publisher,
+        FireAndForget,
         PublisherBuilder,
         Batch,
         Record<'_>,

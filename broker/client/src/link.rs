@@ -40,6 +40,7 @@ use crate::lock::lock;
 use crate::route::RouteTable;
 use crate::state::{Observer, TrackedShards};
 use crate::token::Tokens;
+use crate::undelivered::UndeliveredLog;
 use control::{CONTROL_QUEUE, Control, Request, Response};
 use leaders::LeaderLinks;
 use replacement::{Comparison, Holdoff};
@@ -61,6 +62,7 @@ pub(crate) struct Links {
     credits: Arc<Credits>,
     shards: TrackedShards,
     observer: Observer,
+    undelivered: Arc<UndeliveredLog>,
 }
 
 /// The state that the connecting task shares with the callers that wait for it.
@@ -121,6 +123,7 @@ impl Links {
             credits: Arc::new(Credits::new(unread_bytes)),
             shards: TrackedShards::default(),
             observer: Observer::new(),
+            undelivered: UndeliveredLog::new(),
         }
     }
 
@@ -236,6 +239,10 @@ impl Links {
 
     pub(crate) fn shards(&self) -> &TrackedShards {
         &self.shards
+    }
+
+    pub(crate) const fn undelivered(&self) -> &Arc<UndeliveredLog> {
+        &self.undelivered
     }
 
     pub(crate) fn observer(&self) -> &Observer {

@@ -28,6 +28,7 @@ use crate::{
     ack::{Ack, BatchAck, UnreportedFailures},
     error::PublishError,
     record::{self, Record, StreamHash},
+    undelivered::Tally,
 };
 use decision::Progress;
 use pacing::Pacing;
@@ -176,6 +177,12 @@ impl Outbox {
     /// Lets its receipts tell their stream.
     pub(crate) fn with_stream(mut self, name: &str) -> Self {
         self.stream = Some(StreamHash::of(name));
+        self
+    }
+
+    /// Counts what becomes of its records.
+    pub(crate) fn with_tally(mut self, tally: Option<Arc<Tally>>) -> Self {
+        self.unreported = UnreportedFailures::new(tally);
         self
     }
 

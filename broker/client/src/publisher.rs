@@ -3,6 +3,7 @@
 
 mod choice;
 mod conditions;
+mod fire_and_forget;
 mod ids;
 mod state;
 mod sticky;
@@ -24,11 +25,15 @@ use crate::{
     ack::{Ack, outcome_of},
     client::Client,
     error::{PublishError, debug_is_display},
+    layout::Layout,
     outbox::{Limits, NotAccepted},
     record::{self, Record},
     shard_publisher::{PendingReply, PublisherParams, PublisherSet, RecordLimits, ShardPublisher},
+    undelivered::Tally,
 };
 use choice::{set_after, shard_of_batch};
+pub(crate) use fire_and_forget::FireAndForgets;
+pub use fire_and_forget::{Counts, FireAndForget};
 use sticky::StickyShard;
 
 /// The open batch is sent at once while fewer bytes of all shards are unacknowledged. On loopback, all values from 64 to 256 KiB
@@ -93,7 +98,7 @@ impl PublisherBuilder {
 
     /// The bytes that are buffered for each shard before `send` waits (8 MiB unless set). If a rate limit paces the stream, the
     /// publisher lowers this by itself, to a few seconds of the limit. `send` also waits once all shards hold what is acknowledged in
-    /// about a quarter of the delivery timeout.
+    /// about a quarter of the delivery timeout. With [`fire_and_forget`](Self::fire_and_forget), this limits all shards together.
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.limits.buffer_bytes = bytes.max(1);
@@ -119,15 +124,26 @@ impl PublisherBuilder {
     ///
     /// It does not wait for shards whose leader is unavailable, unless that is true of all shards.
     pub async fn open(self) -> Result<Publisher, PublishError> {
-        self.client.when_ready(|| self.open_once()).await
+        self.client.when_ready(&self.stream, || self.open_once()).await
     }
 
     pub(crate) async fn open_once(&self) -> Result<Publisher, PublishError> {
         let stream = StreamName::new(&self.stream)?;
         let layout = self.client.links().describe(&stream).await?;
+        let tally = Tally::new(stream, self.client.links().undelivered());
+        self.open_with(layout, self.limits, tally).await
+    }
+
+    async fn open_with(
+        &self,
+        layout: Layout,
+        limits: Limits,
+        tally: Arc<Tally>,
+    ) -> Result<Publisher, PublishError> {
         let params = PublisherParams {
             links: self.client.links().clone(),
-            limits: self.limits,
+            limits,
+            tally: self.request_timeout.is_none().then_some(tally),
             delivery_timeout: self.client.delivery_timeout(),
             request_timeout: self.request_timeout,
         };

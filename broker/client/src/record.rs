@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use felix_wire::{
     BatchBuilder, DELIVER_AT_HEADER, GapReason, Header, Headers, ID_HEADER, Lost, Nanos, PushError, Reached,
-    ShardId, Version, has_misread_deliver_at, is_within_retention, needed_until, record_fits,
+    ShardId, Version, has_misread_deliver_at, is_within_retention, measure_extras, needed_until, record_fits,
 };
 
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
@@ -243,8 +243,25 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// `None` for a tombstone.
     #[inline]
-    fn wire_headers(&self) -> impl ExactSizeIterator<Item = Header<'_>> + Clone {
+    pub(crate) fn value_bytes(&self) -> Option<&[u8]> {
+        (!self.deletes).then_some(&self.value)
+    }
+
+    #[inline]
+    pub(crate) const fn given_timestamp(&self) -> Option<Nanos> {
+        self.timestamp
+    }
+
+    /// Refuses a key or headers that no batch can hold.
+    #[inline]
+    pub(crate) fn check_form(&self) -> Result<(), PushError> {
+        measure_extras(self.key_bytes(), self.wire_headers()).map(drop)
+    }
+
+    #[inline]
+    pub(crate) fn wire_headers(&self) -> impl ExactSizeIterator<Item = Header<'_>> + Clone {
         WireHeaders {
             listed: self.listed.iter(),
             others: self.headers.iter(),

@@ -36,6 +36,7 @@ use crate::record::Record;
 use crate::route::Route;
 use crate::send_window::Claim;
 use crate::state::{Reopening, TrackedShard};
+use crate::undelivered::Tally;
 pub(crate) use replies::PendingReply;
 use replies::Replies;
 pub(crate) use set::{PublisherParams, PublisherSet};
@@ -53,6 +54,7 @@ pub(crate) struct Destination {
     pub(crate) producer: ProducerId,
     /// For a requester, how long each request waits for its reply.
     pub(crate) request_timeout: Option<Duration>,
+    pub(crate) tally: Option<Arc<Tally>>,
 }
 
 /// What the broker has said of the stream when the publisher was opened.
@@ -188,6 +190,7 @@ impl ShardPublisher {
         let incarnation = destination.layout.metadata.incarnation;
         let outbox = Outbox::new(shard, producer, incarnation, limits)
             .with_stream(destination.stream.as_str())
+            .with_tally(destination.tally.clone())
             .with_request_timeout(request_timeout);
         let sharing = Sharing::new(destination.layout.shards(), request_timeout.is_some());
         Self {
@@ -403,7 +406,7 @@ impl ShardPublisher {
     }
 
     /// Ends the publisher. All batches in the outbox fail.
-    fn stop(&self, error: PublishError) {
+    pub(crate) fn stop(&self, error: PublishError) {
         let mut state = self.lock();
         state.outbox.fail_all(&error);
         state.replies.stream_ended();

@@ -43,6 +43,11 @@ pub struct ClientState {
     pub waiting_for_parents: BTreeMap<String, BTreeMap<u32, u32>>,
     /// The addresses of the brokers to which the transport `auto` avoids TCP for now, because it was slower than UDP.
     pub slow_tcp: BTreeMap<String, SlowTcp>,
+    /// The records that are certainly not stored, and whose failure no [`Ack`](crate::Ack) has reported: it was dropped, or the publisher is
+    /// [`FireAndForget`](crate::FireAndForget). The client is healthy all the same.
+    pub dropped_records: u64,
+    /// The same for the records that were sent and not acknowledged. They may be stored.
+    pub unknown_records: u64,
 }
 
 impl ClientState {
@@ -68,7 +73,10 @@ impl ClientState {
             shards.sort_unstable();
             shards.dedup();
         }
+        let undelivered = links.undelivered().total();
         Self {
+            dropped_records: undelivered.dropped,
+            unknown_records: undelivered.unknown,
             is_connected: link.is_some(),
             unreachable_shards,
             round_trip: link.map(|link| link.connection.stats().path.rtt),

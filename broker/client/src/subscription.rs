@@ -201,7 +201,9 @@ impl SubscribeBuilder {
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
-        self.client.when_ready(|| self.open_through_growth()).await
+        self.client
+            .when_ready(&self.stream, || self.open_through_growth())
+            .await
     }
 
     /// The stream may grow between its description and the opening of its shards.

@@ -8,6 +8,7 @@ use pyo3::prelude::*;
 use crate::delivery::Entry;
 use crate::engine::{Engine, Local, duration};
 use crate::errors::StreamErrors;
+use crate::fire_and_forget::FireAndForget;
 use crate::member::{self, Member};
 use crate::operation::Operation;
 use crate::publisher::Publisher;
@@ -32,6 +33,17 @@ impl Client {
             StreamErrors::of_publish,
             Publisher::new,
         )
+    }
+
+    fn fire_and_forget(&self, stream: &str, buffer_bytes: usize, linger: f64) -> PyResult<FireAndForget> {
+        let (client, engine) = self.0.get()?;
+        let builder = client
+            .publisher(stream)
+            .buffer_bytes(buffer_bytes)
+            .linger(duration(linger));
+        let opened = engine.enter(|| builder.fire_and_forget());
+        let publisher = opened.map_err(|error| StreamErrors::new(stream).of_publish(error))?;
+        Ok(FireAndForget::new(publisher, engine))
     }
 
     fn subscribe(&self, stream: &str, options: subscription::Options) -> PyResult<Operation> {
@@ -107,6 +119,15 @@ impl Client {
         let (client, engine) = self.0.get()?;
         reseed()?;
         Ok(Operation::new(engine, redrive::run(client.clone(), options)))
+    }
+
+    fn close_fire_and_forget(&self, timeout: f64) -> PyResult<Operation> {
+        let (client, engine) = self.0.get()?;
+        let client = client.clone();
+        Ok(Operation::new(engine, async move {
+            client.close_fire_and_forget(duration(timeout)).await;
+            Ok(())
+        }))
     }
 
     fn close(&self) -> PyResult<Operation> {

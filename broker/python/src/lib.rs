@@ -11,6 +11,7 @@ mod client;
 mod delivery;
 mod engine;
 mod errors;
+mod fire_and_forget;
 mod job;
 mod log;
 mod member;
@@ -27,7 +28,8 @@ mod table;
 #[cfg(unix)]
 mod wakeups;
 
-#[pyo3::pymodule]
+// No test covers free-threaded Python, so that keeps its GIL.
+#[pyo3::pymodule(gil_used = true)]
 mod _native {
     #[cfg(unix)]
     #[pymodule_export]
@@ -36,6 +38,7 @@ mod _native {
     use crate::{
         admin::Admin,
         client::Client,
+        fire_and_forget::FireAndForget,
         job::Job,
         member::Member,
         operation::{Operation, Waker},

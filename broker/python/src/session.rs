@@ -40,11 +40,16 @@ impl Session {
 
     fn connect(&self, options: Options) -> PyResult<Operation> {
         let (queues, engine) = self.0.get()?;
+        let is_in_background = options.connect_in_background;
         let builder = options.builder(queues.asking.clone())?;
         let owner = engine.clone();
         Ok(Operation::new(engine, async move {
-            let client = builder.connect().await.map_err(errors::of_connect)?;
-            Ok(Client(Local::new(client, &owner)))
+            let client = if is_in_background {
+                builder.connect_in_background()
+            } else {
+                builder.connect().await
+            };
+            Ok(Client(Local::new(client.map_err(errors::of_connect)?, &owner)))
         }))
     }
 
@@ -69,9 +74,10 @@ impl Session {
 
 impl Queues {
     async fn next<T>(&self, queue: &Mutex<mpsc::Receiver<T>>) -> Option<T> {
-        self.stopped
-            .run_until_cancelled(queue.lock().await.recv())
-            .await?
+        let mut queue = queue.lock().await;
+        // What was queued before the stop still counts, such as the last warning of dropped records.
+        let next = self.stopped.run_until_cancelled(queue.recv()).await;
+        next.flatten().or_else(|| queue.try_recv().ok())
     }
 }
 
@@ -88,6 +94,7 @@ struct Options {
     server_name: Option<String>,
     token_file: Option<PathBuf>,
     asks_for_tokens: bool,
+    connect_in_background: bool,
     connect_timeout: f64,
     ready_timeout: f64,
     delivery_timeout: f64,

@@ -12,7 +12,18 @@ use crate::errors::ClosedError;
 use crate::operation::Operation;
 
 /// The fields of `felix.ClientState`, in their order.
-pub(crate) type Fields = (bool, Shards, Option<f64>, u64, u64, Shards, Parents, Rates);
+pub(crate) type Fields = (
+    bool,
+    Shards,
+    Option<f64>,
+    u64,
+    u64,
+    Shards,
+    Parents,
+    Rates,
+    u64,
+    u64,
+);
 
 type Shards = BTreeMap<String, Vec<u32>>;
 type Rates = BTreeMap<String, BTreeMap<&'static str, u64>>;
@@ -35,6 +46,8 @@ pub(crate) fn fields(state: ClientState) -> Fields {
         state.waiting_for_transactions,
         state.waiting_for_parents,
         slow_tcp.collect(),
+        state.dropped_records,
+        state.unknown_records,
     )
 }
 

@@ -291,7 +291,7 @@ impl Head {
 }
 
 /// The encoded size of key and headers in bytes, or why they are refused.
-fn measure_extras<'a>(
+pub fn measure_extras<'a>(
     key: Option<&[u8]>,
     headers: impl ExactSizeIterator<Item = Header<'a>>,
 ) -> Result<usize, PushError> {

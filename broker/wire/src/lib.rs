@@ -77,7 +77,7 @@ mod waiting;
 
 pub use batch::{Batch, IncomingBatch};
 pub use batch_error::BatchError;
-pub use builder::{BatchBuilder, PushError, SealedBatch};
+pub use builder::{BatchBuilder, PushError, SealedBatch, measure_extras};
 pub use channel::{ChannelId, Evicted, OpenChannel, ResetChannel};
 pub use compressed::{Codec, Compression, Received, UncheckedBatch, Unpack};
 pub use condition::{Condition, ParseVersionError, Version};

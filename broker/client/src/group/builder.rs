@@ -212,7 +212,8 @@ impl GroupBuilder {
     /// [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
     pub async fn open(self) -> Result<Member, SubscribeError> {
         self.check()?;
-        self.subscribe.client.when_ready(|| self.open_once()).await
+        let SubscribeBuilder { client, stream, .. } = &self.subscribe;
+        client.when_ready(stream, || self.open_once()).await
     }
 
     fn check(&self) -> Result<(), SubscribeError> {

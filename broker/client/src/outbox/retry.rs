@@ -49,7 +49,9 @@ impl Outbox {
                     if ack.duplicate {
                         self.answered = sealed.batch.origin().sequence.plus(1);
                     }
-                    sealed.ack.acknowledged(ack, self.incarnation);
+                    sealed
+                        .ack
+                        .acknowledged(ack, self.incarnation, sealed.batch.records());
                     if !self.sealed.is_empty() {
                         let frame = sealed.batch.frame().clone();
                         drop(sealed);

@@ -1,9 +1,17 @@
 //! What a [`Publisher`] tells about its own part of the client's state.
 
 use super::Publisher;
+use crate::shard_publisher::ShardPublisher;
 use crate::state::Reachability;
 
 impl Publisher {
+    /// Whether the leader of the key's shard is unavailable, and that of another shard is not.
+    pub(super) fn reaches_only_other_shards(&self, key: Option<&[u8]>) -> bool {
+        let own = self.shard_of_record(&mut &*self.inner.first, key);
+        let mut all = self.newest().shards.iter();
+        own.is_ok_and(ShardPublisher::is_unavailable) && all.any(|shard| !shard.is_unavailable())
+    }
+
     /// The shards that this publisher cannot reach, in ascending order; see [`Client::state`](crate::Client::state).
     pub fn unreachable_shards(&self) -> Vec<u32> {
         let Some(first) = self.inner.first.shards.first() else {

@@ -20,6 +20,7 @@ use crate::link::Links;
 use crate::lock::lock;
 use crate::outbox::{Limits, Unsent};
 use crate::route::Route;
+use crate::undelivered::Tally;
 
 /// The settings of a publisher, which are the same for all its sets.
 #[derive(Clone)]
@@ -29,6 +30,7 @@ pub(crate) struct PublisherParams {
     pub(crate) delivery_timeout: Duration,
     /// For a requester, how long each request waits for its reply.
     pub(crate) request_timeout: Option<Duration>,
+    pub(crate) tally: Option<Arc<Tally>>,
 }
 
 pub(crate) struct PublisherSet {
@@ -59,6 +61,7 @@ impl PublisherSet {
                 shard: ShardId(shard),
                 producer,
                 request_timeout: params.request_timeout,
+                tally: params.tally.clone(),
             };
             let shard = Arc::new(ShardPublisher::new(
                 destination,

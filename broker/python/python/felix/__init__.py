@@ -19,6 +19,7 @@ from ._errors import (
     VersionExpiredError,
     WaitTimeoutError,
 )
+from ._fire_and_forget import Counts, FireAndForget
 from ._groups import GroupSettings
 from ._job import Job
 from ._job_list import JobHolder, JobList, UnfinishedJob
@@ -43,9 +44,11 @@ __all__ = [
     "ClosedError",
     "ConditionError",
     "ConflictError",
+    "Counts",
     "Entry",
     "FelixError",
     "FinalError",
+    "FireAndForget",
     "ForkError",
     "Gap",
     "GapError",

@@ -19,13 +19,14 @@ Patterns: TypeAlias = Data | Iterable[Data]
 TokenFrom = TypeVar("TokenFrom", bound=Callable[[], Any])
 # What the calls return: the object itself, or in asyncio its `Opening`.
 PublisherT = TypeVar("PublisherT")
+FireAndForgetT = TypeVar("FireAndForgetT")
 SubscriptionT = TypeVar("SubscriptionT")
 TableT = TypeVar("TableT")
 MemberT = TypeVar("MemberT")
 RequesterT = TypeVar("RequesterT")
 
 
-class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, MemberT, RequesterT]):
+class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, SubscriptionT, TableT, MemberT, RequesterT]):
     def __init__(
         self,
         address: str | Iterable[str],
@@ -36,6 +37,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         server_name: str | None = None,
         token_file: str | PathLike[str] | None = None,
         token_from: TokenFrom | None = None,
+        connect_in_background: bool = False,
         connect_timeout: Seconds = 15,
         ready_timeout: Seconds = 0,
         delivery_timeout: Seconds = 60,
@@ -53,6 +55,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             server_name: The name in the broker's certificate, if it is not the host.
             token_file: A file with the token, read for each connection and each minute.
             token_from: A function that returns the token within 10 s. It is called as often, on a thread of its own.
+            connect_in_background: Whether to return at once, so that a service can start while the brokers are away.
+                The client keeps trying to connect, and warns while that fails.
             connect_timeout: How long the first connection may take.
             ready_timeout: How long calls wait for files, a broker, a stream or a right that are not there yet.
             delivery_timeout: How long a record may wait for its acknowledgement, and a subscription for a lost stream or right.
@@ -76,6 +80,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             "system_cas": check.boolean("system_cas", system_cas),
             "server_name": check.text("server_name", server_name),
             "token_file": check.path("token_file", token_file),
+            "connect_in_background": check.boolean("connect_in_background", connect_in_background),
             "connect_timeout": check.seconds("connect_timeout", connect_timeout),
             "ready_timeout": check.seconds("ready_timeout", ready_timeout),
             "delivery_timeout": check.seconds("delivery_timeout", delivery_timeout),
@@ -93,6 +98,15 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
                 to be compressed. `flush` and `close` end the wait, and it is at most a 32nd of the delivery timeout.
         """
         return self._open_publisher(stream, check.seconds("linger", linger))
+
+    def fire_and_forget(self, stream: str, *, buffer_bytes: int = 8 << 20, linger: Seconds = 0) -> FireAndForgetT:
+        """Returns a publisher for logs and metrics, which never waits: neither now for the broker or the stream, nor later.
+
+        Args:
+            buffer_bytes: How much it holds for all shards together. Beyond that it drops records, counts them and warns.
+            linger: See `publisher`.
+        """
+        return self._open_fire_and_forget(stream, check.unsigned("buffer_bytes", buffer_bytes), check.seconds("linger", linger))
 
     def subscribe(
         self,
@@ -255,6 +269,9 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
 
     @abstractmethod
     def _open_publisher(self, stream: str, linger: float) -> PublisherT: ...
+
+    @abstractmethod
+    def _open_fire_and_forget(self, stream: str, buffer_bytes: int, linger: float) -> FireAndForgetT: ...
 
     @abstractmethod
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> SubscriptionT: ...

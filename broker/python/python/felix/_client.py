@@ -6,6 +6,7 @@ from . import _arguments as check
 from ._arguments import Data, Seconds
 from ._base_client import BaseClient
 from ._connection import ClosesOnExit, Connection
+from ._fire_and_forget import FireAndForget
 from ._member import Callbacks, Member
 from ._publisher import Publisher
 from ._records import Entry, entry_of
@@ -16,7 +17,7 @@ from ._table import Table
 from ._waiting import blocking, run
 
 
-class Client(BaseClient[Callable[[], str], Publisher, Subscription, Table, Member, Requester], ClosesOnExit):
+class Client(BaseClient[Callable[[], str], Publisher, FireAndForget, Subscription, Table, Member, Requester], ClosesOnExit):
     """Connects to a broker. Threads may share a client; each process needs its own."""
 
     def get(self, stream: str, key: Data, *, timeout: Seconds | None = None) -> Entry:
@@ -56,6 +57,10 @@ class Client(BaseClient[Callable[[], str], Publisher, Subscription, Table, Membe
 
     def _open_publisher(self, stream: str, linger: float) -> Publisher:
         return Publisher(stream, self._connection.parts.client.publisher(stream, linger).wait(None), self._connection)
+
+    def _open_fire_and_forget(self, stream: str, buffer_bytes: int, linger: float) -> FireAndForget:
+        native = self._connection.parts.client.fire_and_forget(stream, buffer_bytes, linger)
+        return FireAndForget(stream, native, self._connection)
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Subscription:
         return Subscription(stream, self._connection.parts.client.subscribe(stream, options).wait(None), self._connection, on_gap)

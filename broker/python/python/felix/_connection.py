@@ -182,12 +182,16 @@ class Parts:
                     await self.close_part(part, wait, deadline.left(), leaving)
                 except FelixError as error:
                     errors.append(error)
+        left = deadline.left()
+        await wait(self.client.close_fire_and_forget(FINAL_FLUSH_TIMEOUT if left is None else left), None)
         self.is_closed = True
         _exit.unregister(self)
         try:
             await wait(self.client.close(), None)
         finally:
             self._session.stop()
+        # The program may end before the thread has written the last lines, and those tell of dropped records.
+        _write_log(self._session)
 
     def _free_abandoned(self) -> None:
         """Frees the abandoned parts that have nothing in flight."""

@@ -28,6 +28,10 @@ class ClientState:
     """For each grown stream, the added shards that a reader does not read yet, each with the shard that it waits for."""
     slow_tcp: dict[str, dict[str, int]] = field(default_factory=dict)
     """The addresses to which `auto` avoids TCP as slower. Each has `udp_bytes_per_second` and `tcp_bytes_per_second`."""
+    dropped_records: int = 0
+    """The records that are certainly not stored, and whose `Ack` nobody has read. It includes those of `FireAndForget`."""
+    unknown_records: int = 0
+    """The same for the records that were sent and not acknowledged. They may be stored."""
 
     @property
     def is_healthy(self) -> bool:

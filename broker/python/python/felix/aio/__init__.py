@@ -5,6 +5,7 @@ A cancelled `await` loses nothing. Each method says what its cancellation leaves
 
 from ._admin import Admin
 from ._client import Client
+from ._fire_and_forget import FireAndForget
 from ._member import Member
 from ._opening import Opening
 from ._publisher import Ack, Publisher
@@ -18,6 +19,7 @@ __all__ = [
     "Admin",
     "Changes",
     "Client",
+    "FireAndForget",
     "Member",
     "Opening",
     "Publisher",

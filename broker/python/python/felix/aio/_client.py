@@ -14,6 +14,7 @@ from .._records import Entry, entry_of
 from .._state import ClientState
 from .._subscription import OnGap
 from ._closing import ClosesOnExit
+from ._fire_and_forget import FireAndForget
 from ._loop import wait
 from ._member import Member
 from ._opening import Opening
@@ -26,7 +27,9 @@ from ._tokens import TokenFrom, TokenSource
 
 
 class Client(
-    BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription], Opening[Table], Opening[Member], Opening[Requester]],
+    BaseClient[
+        TokenFrom, Opening[Publisher], FireAndForget, Opening[Subscription], Opening[Table], Opening[Member], Opening[Requester]
+    ],
     ClosesOnExit,
 ):
     """A client that `async with` or `connect()` connects to a broker. Tasks may share it; each process needs its own connection.
@@ -108,6 +111,10 @@ class Client(
             return Publisher(stream, await wait(connection.parts.client.publisher(stream, linger), None), connection)
 
         return Opening(opening(self._connected()))
+
+    def _open_fire_and_forget(self, stream: str, buffer_bytes: int, linger: float) -> FireAndForget:
+        connection = self._connected()
+        return FireAndForget(stream, connection.parts.client.fire_and_forget(stream, buffer_bytes, linger), connection)
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Opening[Subscription]:
         async def opening(connection: Connection) -> Subscription:

@@ -1,0 +1,57 @@
+"""The publisher for logs and metrics, which never blocks."""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from . import _arguments as check
+from . import _native
+from ._arguments import Data, Headers, Seconds
+from ._connection import FINAL_FLUSH_TIMEOUT, Connection
+
+
+@dataclass(frozen=True, slots=True)
+class Counts:
+    """What has become of the records that a `FireAndForget` publisher was given. Each is in one of these numbers."""
+
+    delivered: int
+    """The broker has acknowledged them."""
+    dropped: int
+    """They are certainly not stored."""
+    unknown: int
+    """They were sent, but no acknowledgement has come. They may be stored."""
+    pending: int
+    """They are buffered or in flight."""
+
+
+class BaseFireAndForget:
+    def __init__(self, stream: str, native: _native.FireAndForget, connection: Connection) -> None:
+        self.stream = stream
+        self._native = native
+        self._connection = connection
+
+    def send(
+        self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
+    ) -> None:
+        """Buffers a record, or drops it if the buffer is full or the publisher is closed. It raises only for a wrong argument."""
+        self._native.send(check.record(value, key, headers, timestamp))
+
+    def counts(self) -> Counts:
+        """What has become of its records so far."""
+        return Counts(*self._native.counts())
+
+
+class FireAndForget(BaseFireAndForget):
+    """Drops records rather than wait, counts them and warns. `Client.fire_and_forget` opens it, and threads may share it."""
+
+    def close(self, timeout: Seconds = FINAL_FLUSH_TIMEOUT) -> Counts:
+        """Takes no more records, and waits for the pending ones until the timeout. The rest then count as dropped or unknown."""
+        return Counts(*self._native.close(check.seconds("timeout", timeout)).wait(None))
+
+    def __enter__(self) -> "FireAndForget":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"<felix.FireAndForget to {self.stream}>"
