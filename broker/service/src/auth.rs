@@ -8,6 +8,7 @@ pub(crate) mod link;
 pub(crate) mod losses;
 pub(crate) mod metrics;
 mod own_machine;
+mod passwords;
 pub(crate) mod policy;
 pub(crate) mod providers;
 pub(crate) mod report;

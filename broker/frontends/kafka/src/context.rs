@@ -11,10 +11,7 @@ use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka_protocol::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{
-    coordinator::Coordinator, metrics::KafkaMetrics, passwords::Passwords, share::Sessions,
-    topic_ids::NameIndex,
-};
+use crate::{coordinator::Coordinator, metrics::KafkaMetrics, share::Sessions, topic_ids::NameIndex};
 
 /// What all connections of Kafka's clients share.
 pub struct KafkaContext {
@@ -24,7 +21,6 @@ pub struct KafkaContext {
     pub(super) other_requests: Pool,
     pub(super) reserves: Reserves,
     pub(super) handshakes: Pool,
-    pub(super) passwords: Arc<Passwords>,
     /// `None` with `kafka_plaintext`.
     pub(super) tls: Option<TlsAcceptor>,
     /// This broker's host and port in Metadata. `None` if each client is told the broker's end of its connection.
@@ -80,7 +76,6 @@ impl KafkaContext {
             in_flight: memory.batches,
             other_requests: memory.others,
             handshakes,
-            passwords: Passwords::new(),
             tls,
             advertised,
             coordinator,

@@ -20,7 +20,6 @@ mod metrics;
 mod other_machine;
 mod output;
 mod partition;
-mod passwords;
 mod produce;
 mod request;
 mod sasl;

@@ -187,14 +187,12 @@ impl Login {
         let secret = secret.ok_or("the SASL message is malformed, or its token is longer than 16 KiB")?;
         let credential = match mechanism.user_name(message) {
             Some(name) if !felix_access::is_token(secret) => {
-                let catalogue = self.context.broker.catalogue().current();
-                let users = catalogue.trust().map_or(&[][..], |trust| &trust.spec().users);
                 let address = self.peer.socket.address.ip();
-                let passwords = &self.context.passwords;
-                let attempt = passwords.check(users, address, name, secret);
-                drop(catalogue);
-                let user = attempt.await;
-                Credential::Password(user.map(Box::new))
+                self.context
+                    .broker
+                    .sessions()
+                    .check_password(address, name, secret)
+                    .await
             }
             Some(_) | None => Credential::Token(secret.into()),
         };

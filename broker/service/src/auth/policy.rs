@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::{sync::Arc, time::UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
-use felix_access::{Identity, Mode, Right, Verifier};
+use felix_access::{Identity, Mode, Right, User, Verifier};
 use felix_catalogue::{Catalogue, NameRefusal};
 use felix_wire::{RESPONDERS_GROUP, StreamName};
 use tokio::sync::watch;
@@ -52,6 +52,11 @@ pub(super) struct Policy {
 impl Policy {
     pub(super) fn mode(&self) -> Mode {
         self.catalogue.mode()
+    }
+
+    /// The users with a password.
+    pub(super) fn users(&self) -> &[User] {
+        self.catalogue.trust().map_or(&[], |trust| &trust.spec().users)
     }
 
     /// The reason why a client may not do something, or `None` if it may. The message does not reveal whether the stream exists.

@@ -2,12 +2,13 @@
 
 use std::{
     collections::HashMap,
+    net::IpAddr,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use felix_access::{Invalid, Mode};
+use felix_access::{Credential, Invalid, Mode};
 use felix_catalogue::{Catalogue, ChangeError, PutAuthentication};
 use felix_wire::StreamName;
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use super::{
     audit::Audit,
     identities::ConnectionsByIdentity,
     losses::{self, LossTable},
+    passwords::Passwords,
     policy::{Action, Policies},
     providers,
     providers::UnknownKeys,
@@ -39,6 +41,7 @@ pub struct Sessions {
     /// The setting `allow_anonymous`.
     pub(super) allows_anonymous: bool,
     pub(super) audit: Audit,
+    passwords: Arc<Passwords>,
     pub(super) unknown_keys: UnknownKeys,
     /// Long tokens take their memory from this.
     pub(super) memory: ConnectionShare,
@@ -65,6 +68,7 @@ impl Sessions {
             policies: Policies::new(newest),
             allows_anonymous: settings.allow_anonymous == Some(true),
             audit: Audit::new(metrics),
+            passwords: Passwords::new(),
             unknown_keys: UnknownKeys::default(),
             memory,
             by_identity: Arc::default(),
@@ -73,6 +77,14 @@ impl Sessions {
             catalogue: Arc::downgrade(catalogue),
             by_connection: Mutex::default(),
         })
+    }
+
+    /// Checks a user's password. That takes long only for a password that is new or wrong, and for those who guess.
+    pub async fn check_password(&self, address: IpAddr, name: &[u8], password: &[u8]) -> Credential {
+        let attempt = self
+            .passwords
+            .check(self.policies.current().users(), address, name, password);
+        Credential::Password(attempt.await.map(Box::new))
     }
 
     /// Whether this token is valid, and a rule lets its owner read the stream. That is enforced in audit mode too.
