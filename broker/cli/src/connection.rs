@@ -51,6 +51,15 @@ pub(crate) struct Connection {
     /// Your token itself. Prefer the environment variable, because other users of the machine can see flags
     #[arg(long, global = true, env = "FELIX_TOKEN", hide_env_values = true)]
     token: Option<String>,
+    /// Log in as this user of the broker, with a password in place of a token
+    #[arg(long, global = true, env = "FELIX_USERNAME", value_name = "NAME")]
+    username: Option<String>,
+    /// File with that user's password
+    #[arg(long, global = true, env = "FELIX_PASSWORD_FILE", value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// The password itself. Prefer the environment variable, because other users of the machine can see flags
+    #[arg(long, global = true, env = "FELIX_PASSWORD", hide_env_values = true)]
+    password: Option<String>,
     /// Address of the admin API, or several addresses with commas between them [default: the broker's host, port 8443]
     #[arg(long, global = true, env = "FELIX_ADMIN_API", value_name = "HOST:PORT", value_parser = addresses)]
     admin_api: Option<String>,
@@ -104,6 +113,9 @@ impl Connection {
         if let Some(name) = &self.server_name {
             builder = builder.server_name(name);
         }
+        if let Some((user, password)) = self.login()? {
+            return Ok(builder.password(user, &password));
+        }
         Ok(match (&self.token_file, self.token.clone()) {
             (None, None) => builder,
             (Some(path), None) => builder.token_file(path),
@@ -114,6 +126,24 @@ impl Connection {
                 ));
             }
         })
+    }
+
+    /// The user's name and password, if they are given.
+    fn login(&self) -> Result<Option<(&str, String)>, Failure> {
+        let has_token = self.token.is_some() || self.token_file.is_some();
+        match (self.username.as_deref(), &self.password_file, &self.password) {
+            (None, None, None) => Ok(None),
+            _ if has_token => Err(Failure::usage(
+                "give either a token (FELIX_TOKEN, FELIX_TOKEN_FILE) or --username (FELIX_USERNAME) with a password",
+            )),
+            (Some(user), Some(path), None) => {
+                Ok(Some((user, read(path, "the password", "--password-file")?)))
+            }
+            (Some(user), None, Some(password)) => Ok(Some((user, password.clone()))),
+            _ => Err(Failure::usage(
+                "give --username (FELIX_USERNAME), and one of --password-file (FELIX_PASSWORD_FILE) and FELIX_PASSWORD",
+            )),
+        }
     }
 
     /// A long-running client waits for a usable token. For one command, the same token would fail again.
@@ -132,7 +162,9 @@ impl Connection {
                 },
                 None,
                 None,
-            ) => Failure::permanent("the broker asks for a token; give one with --token-file or FELIX_TOKEN"),
+            ) if self.username.is_none() => Failure::permanent(
+                "the broker asks for a token; give one with --token-file or FELIX_TOKEN, or log in with --username",
+            ),
             (ConnectError::Setting { name, reason }, ..) => {
                 Failure::usage(format!("--{} {reason}", name.replace('_', "-")))
             }

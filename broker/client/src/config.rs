@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use felix_wire::{Unpack, shard_of_key};
+use felix_wire::{AuthMethod, MAX_TOKEN_BYTES, Unpack, shard_of_key};
 use rustls::RootCertStore;
 use rustls::pki_types::ServerName;
 use tokio::runtime::Handle;
@@ -148,6 +148,13 @@ impl Builder {
             let fetching = fetch();
             Box::pin(async { fetching.await.map_err(|error| format!("{error:#}")) })
         })));
+        self
+    }
+
+    /// Authenticates as one of the broker's users with a password, in place of a token.
+    #[must_use]
+    pub fn password(mut self, user: &str, password: &str) -> Self {
+        self.token = Some(Source::Password(format!("{user}:{password}").into()));
         self
     }
 
@@ -294,6 +301,17 @@ impl Builder {
                 reason: format!("must be from 100 ms to 20 s, not {:?}", self.keep_alive),
             });
         }
+        let auth = match &self.token {
+            None => AuthMethod::None,
+            Some(Source::File(_) | Source::Function(_)) => AuthMethod::Token,
+            Some(Source::Password(login)) if login.len() <= MAX_TOKEN_BYTES => AuthMethod::Password,
+            Some(Source::Password(_)) => {
+                return Err(ConnectError::Setting {
+                    name: "password",
+                    reason: "must have at most 256 characters".to_owned(),
+                });
+            }
+        };
         let mut targets = Vec::new();
         for (address, host) in parse_addresses(&self.address)? {
             let name = self.server_name.as_deref().unwrap_or(host).to_owned();
@@ -308,6 +326,7 @@ impl Builder {
             server_name,
             authorities: authorities.clone(),
             agent: with_pod(&self.agent),
+            auth,
             preferred_lane: self.preferred_lane,
             transport: self.transport,
             purpose: felix_quic::Purpose::Ordinary,

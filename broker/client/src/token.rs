@@ -31,6 +31,8 @@ type Fetching = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 #[derive(Clone)]
 pub(crate) enum Source {
     File(PathBuf),
+    /// A user's name, a colon and the password. It is sent in place of a token, and never changes.
+    Password(Bytes),
     Function(Arc<dyn Fn() -> Fetching + Send + Sync>),
 }
 
@@ -43,6 +45,7 @@ impl Source {
     async fn fetch(self) -> Result<Bytes, String> {
         match self {
             Self::File(path) => token_in(&read(&path).await.map_err(|error| error.to_string())?),
+            Self::Password(login) => Ok(login),
             Self::Function(function) => token_in(function().await?.as_bytes()),
         }
     }
@@ -65,6 +68,7 @@ impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => write!(f, "the file {}", path.display()),
+            Self::Password(_) => f.write_str("a password"),
             Self::Function(_) => f.write_str("the function of token_from"),
         }
     }

@@ -94,6 +94,8 @@ struct Options {
     server_name: Option<String>,
     token_file: Option<PathBuf>,
     asks_for_tokens: bool,
+    /// The user's name and the password.
+    login: Option<(String, String)>,
     connect_in_background: bool,
     connect_timeout: f64,
     ready_timeout: f64,
@@ -131,6 +133,9 @@ impl Options {
         }
         if let Some(path) = self.token_file {
             builder = builder.token_file(path);
+        }
+        if let Some((user, password)) = self.login {
+            builder = builder.password(&user, &password);
         }
         if self.asks_for_tokens {
             builder = builder.token_from(move || ask_for_token(asking.clone()));

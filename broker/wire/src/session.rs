@@ -27,6 +27,8 @@ pub enum AuthMethod {
     None,
     /// By a bearer token.
     Token,
+    /// By a user's name, a colon and the password.
+    Password,
     /// By a way that this version does not know.
     Unlisted(u16),
 }
@@ -36,6 +38,7 @@ impl AuthMethod {
         match self {
             Self::None => 0,
             Self::Token => 1,
+            Self::Password => 2,
             Self::Unlisted(number) => number,
         }
     }
@@ -44,6 +47,7 @@ impl AuthMethod {
         match number {
             0 => Self::None,
             1 => Self::Token,
+            2 => Self::Password,
             other => Self::Unlisted(other),
         }
     }

@@ -133,6 +133,7 @@ fn session() -> impl Strategy<Value = Frame> {
     let auth = select(vec![
         AuthMethod::None,
         AuthMethod::Token,
+        AuthMethod::Password,
         AuthMethod::Unlisted(900),
     ]);
     let class = select(vec![

@@ -51,8 +51,9 @@ pub(super) async fn handshake(
     };
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
-    let session =
-        Session::begin(context.sessions(), connection, &hello, forwarded_for).inspect_err(|refused| {
+    let session = Session::begin(context.sessions(), connection, &hello, forwarded_for)
+        .await
+        .inspect_err(|refused| {
             if refused.refusal.code == ErrorCode::TooManyConnections {
                 context.limits().record_refusal(Limit::ConnectionsPerIdentity);
             }

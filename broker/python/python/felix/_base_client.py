@@ -37,6 +37,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
         server_name: str | None = None,
         token_file: str | PathLike[str] | None = None,
         token_from: TokenFrom | None = None,
+        username: str | None = None,
+        password: str | None = None,
         connect_in_background: bool = False,
         connect_timeout: Seconds = 15,
         ready_timeout: Seconds = 0,
@@ -55,6 +57,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
             server_name: The name in the broker's certificate, if it is not the host.
             token_file: A file with the token, read for each connection and each minute.
             token_from: A function that returns the token within 10 s. It is called as often, on a thread of its own.
+            username: One of the broker's users, who logs in with `password` in place of a token.
             connect_in_background: Whether to return at once, so that a service can start while the brokers are away.
                 The client keeps trying to connect, and warns while that fails.
             connect_timeout: How long the first connection may take.
@@ -71,6 +74,10 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
             raise ValueError("give either ca_file or ca_pem, with the certificate authority of the broker, or system_cas=True")
         if token_file is not None and token_from is not None:
             raise ValueError("give token_file or token_from, not both")
+        if (username is None) != (password is None):
+            raise ValueError("give username and password together")
+        if password is not None and (token_file is not None or token_from is not None):
+            raise ValueError("give a password or a token, not both")
         check.function("token_from", token_from)
         self.address = check.addresses(address)
         options: dict[str, object] = {
@@ -80,6 +87,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
             "system_cas": check.boolean("system_cas", system_cas),
             "server_name": check.text("server_name", server_name),
             "token_file": check.path("token_file", token_file),
+            "login": None if password is None else (check.text("username", username), check.text("password", password)),
             "connect_in_background": check.boolean("connect_in_background", connect_in_background),
             "connect_timeout": check.seconds("connect_timeout", connect_timeout),
             "ready_timeout": check.seconds("ready_timeout", ready_timeout),

@@ -5,6 +5,7 @@
 
 mod growth;
 mod holders;
+mod login;
 mod losses;
 mod teams;
 mod topics;
@@ -18,7 +19,7 @@ use std::{
 
 use felix_access::{Checked, Credential, Mode, TokenRefusal, Verifier, printable};
 use felix_admin::{ClientInfo, Transport};
-use felix_wire::{AuthMethod, ErrorCode, Hello, ShardId, StreamName, SubscriptionName, VERSION};
+use felix_wire::{ErrorCode, Hello, ShardId, StreamName, SubscriptionName, VERSION};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -131,24 +132,16 @@ fn other_machine() -> RequestError {
 
 impl Session {
     /// Authenticates a new client.
-    pub fn begin(
+    pub async fn begin(
         sessions: &Arc<Sessions>,
         connection: impl Into<Link>,
         hello: &Hello,
         forwarded_for: Option<SocketAddr>,
     ) -> Result<Arc<Self>, RequestError> {
-        let token = match hello.auth {
-            AuthMethod::Token => &hello.token[..],
-            AuthMethod::None | AuthMethod::Unlisted(_) => &[],
-        };
-        let credential = Credential::Token(token.into());
-        Self::begin_with(
-            sessions,
-            connection.into(),
-            &hello.agent,
-            credential,
-            forwarded_for,
-        )
+        let connection = connection.into();
+        let address = forwarded_for.is_none().then(|| connection.remote_address().ip());
+        let credential = login::credential_of(sessions, hello, address).await?;
+        Self::begin_with(sessions, connection, &hello.agent, credential, forwarded_for)
     }
 
     /// The same for a client without a `Hello`.
@@ -196,19 +189,14 @@ impl Session {
 
     /// The `Hello` that the client would send now, with its newest token. A forwarding broker sends it to the leader.
     pub fn hello(&self, features: u64) -> Hello {
-        let token = self.state.lock().token.credential.token().to_vec();
-        let auth = if token.is_empty() {
-            AuthMethod::None
-        } else {
-            AuthMethod::Token
-        };
+        let (auth, token) = login::forwarded(&self.state.lock().token.credential);
         Hello {
             min_version: VERSION,
             max_version: VERSION,
             features,
             agent: self.agent.clone(),
             auth,
-            token: token.into(),
+            token,
         }
     }
 

@@ -183,6 +183,7 @@ fn hello(hello: &Hello) -> Value {
         "authentication method": match hello.auth {
             AuthMethod::None => 0,
             AuthMethod::Token => 1,
+            AuthMethod::Password => 2,
             AuthMethod::Unlisted(number) => number,
         },
         "token": hex(&hello.token),
