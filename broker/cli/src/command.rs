@@ -172,8 +172,8 @@ pub(crate) struct Tail {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// Where to begin: latest, earliest, an offset, an age such as 10m, or a time such as 2026-05-04T12:00Z
-    /// [default: earliest with --group, --name or --exit, and otherwise latest]
+    /// Where to begin: latest, earliest, an offset, an age such as 10m, a date in UTC, or a time such as 2026-05-04T12:00Z
+    /// [default: earliest with --group, --name, --exit or --until, and otherwise latest]
     #[arg(long, short = 'o', value_name = "START", value_parser = values::origin, allow_negative_numbers = true)]
     pub(crate) from: Option<Origin>,
     /// Begin with the last records of each shard, this many. With --key or --prefix, only matching records count
@@ -215,6 +215,10 @@ pub(crate) struct Tail {
     /// End after the last record that is stored now
     #[arg(long, short)]
     pub(crate) exit: bool,
+    /// End before the records that were stored at this time or later: an age such as 10m, a date in UTC, or a time
+    #[arg(long, value_name = "TIME", value_parser = values::earlier, conflicts_with_all = ["group", "last", "_follow"])]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) until: Option<Timestamp>,
     // `tail` follows unless it has --exit. The flag is accepted out of habit.
     #[arg(
         long = "follow",
@@ -410,9 +414,15 @@ impl Command {
 }
 
 impl Tail {
+    /// Whether it reads only records that are stored already.
+    pub(crate) const fn has_end(&self) -> bool {
+        self.exit || self.until.is_some()
+    }
+
     /// `--from`, or its default for a command that has to miss no record.
     pub(crate) fn origin(&self) -> Option<Origin> {
-        let reads_all = self.last.is_none() && (self.group.is_some() || self.name.is_some() || self.exit);
+        let reads_all =
+            self.last.is_none() && (self.group.is_some() || self.name.is_some() || self.has_end());
         self.from.or_else(|| reads_all.then_some(Origin::Earliest))
     }
 }

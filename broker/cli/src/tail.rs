@@ -7,7 +7,7 @@ use std::{mem, os::unix::ffi::OsStrExt, time::Duration};
 
 use felix_admin::SHORTEST_JUMP;
 use felix_client::{
-    Client, Delivery, ErrorCode, SlowPolicy, Start, StreamClass, SubscribeError, Subscription,
+    Client, Delivery, ErrorCode, Nanos, SlowPolicy, Start, StreamClass, SubscribeError, Subscription,
 };
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
@@ -82,7 +82,7 @@ async fn until_origin(flags: &Tail) -> Origin {
     // For a time in the future the broker would start at the next record, which would be older than that time.
     if let Some(Origin::Time(time)) = flags.from
         && let Ok(wait) = Duration::try_from(time.duration_since(Timestamp::now()))
-        && !flags.exit
+        && !flags.has_end()
     {
         if !flags.quiet {
             output::note(&format!("waiting until {time:.0}"));
@@ -153,13 +153,16 @@ impl<'a> Reader<'a> {
         if flags.exit {
             builder = builder.until_end();
         }
+        if let Some(time) = flags.until {
+            builder = builder.until(Nanos(time.as_nanosecond().try_into().unwrap_or(0)));
+        }
         let origin = until_origin(flags).await;
         let start = flags.last.map_or_else(|| origin.start(), Start::Last);
         let subscription = builder.start(start).open().await?;
-        if !flags.exit && !flags.quiet {
+        if !flags.has_end() && !flags.quiet {
             note_start(client, flags, origin).await;
         }
-        if flags.exit && start == Start::Latest && !subscription.has_resumed() && !flags.quiet {
+        if flags.has_end() && start == Start::Latest && !subscription.has_resumed() && !flags.quiet {
             output::note(
                 "--from latest with --exit prints no stored record; for the last one, write --last 1",
             );
@@ -190,7 +193,7 @@ impl<'a> Reader<'a> {
                 code: ErrorCode::NotLeader | ErrorCode::Overloaded | ErrorCode::TooManySubscriptions,
                 message,
             }) = &next
-                && !self.flags.exit
+                && !self.flags.has_end()
             {
                 output::note(message);
                 continue;

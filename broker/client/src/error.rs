@@ -567,6 +567,12 @@ pub enum SubscribeError {
         "Start::Time counts nanoseconds since 1970, and this one seems to count seconds, milliseconds or microseconds; convert it, or use Start::Earliest"
     )]
     StartTimeUnit,
+    /// The time of [`until`](crate::SubscribeBuilder::until) is in the future, or seems to have another unit than nanoseconds.
+    #[error("until must be a time in the past; to read all that is stored now, use until_end")]
+    EndTime,
+    /// [`Start::Last`](crate::Start::Last) counts from the present end, so it cannot be combined with an end time.
+    #[error("the last records cannot be combined with until; give a start time")]
+    LastAndEndTime,
     /// No longer returned, because every broker that this client connects to can start at the last records.
     #[error("the broker is too old; upgrade it")]
     LastRecordsUnsupported,
@@ -640,6 +646,8 @@ impl SubscribeError {
             | Self::KeysInOtherShards { .. }
             | Self::FiltersUnsupported
             | Self::StartTimeUnit
+            | Self::EndTime
+            | Self::LastAndEndTime
             | Self::LastRecordsUnsupported
             | Self::CaughtUpUnsupported
             | Self::CannotCatchUp { .. }

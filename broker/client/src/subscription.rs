@@ -28,7 +28,7 @@ use crate::inbox::Inbox;
 use crate::layout::Layout;
 use crate::position::Position;
 use crate::received::BatchDelivery;
-use crate::record::Delivery;
+use crate::record::{self, Delivery};
 use crate::route::Route;
 use crate::state::Reachability;
 use growth::NextLayout;
@@ -103,6 +103,7 @@ pub struct SubscribeBuilder {
     pub(crate) policy: Option<SlowPolicy>,
     pub(crate) window: u64,
     pub(crate) until_end: bool,
+    pub(crate) until: Option<Nanos>,
     /// See [`SubscribeParams::is_table`].
     pub(crate) is_table: bool,
 }
@@ -120,6 +121,7 @@ impl SubscribeBuilder {
             policy: None,
             window: 0,
             until_end: false,
+            until: None,
             is_table: false,
         }
     }
@@ -194,6 +196,14 @@ impl SubscribeBuilder {
         self
     }
 
+    /// Like [`until_end`](Self::until_end), but it yields only the records that the broker has stored before this time. That must not be in
+    /// the future. With [`Start::Time`], this replays a span such as one day.
+    #[must_use]
+    pub fn until(mut self, time: Nanos) -> Self {
+        self.until = Some(time);
+        self.until_end()
+    }
+
     /// Opens the subscription on every shard that it reads, within the delivery timeout. Once this returns, every later record is
     /// either delivered or reported in a gap. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does
     /// not exist yet.
@@ -232,8 +242,28 @@ impl SubscribeBuilder {
     }
 
     async fn open_once(&self) -> Result<Subscription, SubscribeError> {
+        let Some(time) = self.until else {
+            return self.open_up_to(None).await;
+        };
+        if time.seems_another_unit() || time > record::now() {
+            return Err(SubscribeError::EndTime);
+        }
+        // A subscription that begins at that time finds the offsets at which this one ends.
+        let probe = Self {
+            start: Some(Start::Time(time)),
+            shard: self.shard,
+            ..Self::new(self.client.clone(), &self.stream)
+        };
+        let ends = Box::pin(probe.open_up_to(None)).await?.position();
+        self.open_up_to(Some(ends)).await
+    }
+
+    async fn open_up_to(&self, ends: Option<Position>) -> Result<Subscription, SubscribeError> {
         let stream = StreamName::new(&self.stream)?;
         let name = self.checked_name()?;
+        if ends.is_some() && self.start_or_default().last_records() > 0 {
+            return Err(SubscribeError::LastAndEndTime);
+        }
         let filter = self.checked_filter()?;
         self.start.map_or(Ok(()), Start::check)?;
         let links = self.client.links();
@@ -262,6 +292,7 @@ impl SubscribeBuilder {
             window: self.window,
             last_records: self.start_or_default().last_records(),
             until_end: self.until_end,
+            ends,
             is_table: self.is_table,
             delivery_timeout,
             links: links.clone(),

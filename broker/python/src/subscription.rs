@@ -30,6 +30,7 @@ pub(crate) struct Options {
     policy: Option<String>,
     window_bytes: u64,
     until_end: bool,
+    until: Option<u64>,
 }
 
 impl Options {
@@ -43,6 +44,9 @@ impl Options {
         builder = self.prefixes.into_iter().fold(builder, SubscribeBuilder::prefix);
         if self.until_end {
             builder = builder.until_end();
+        }
+        if let Some(time) = self.until {
+            builder = builder.until(Nanos(time));
         }
         if let Some(name) = self.name {
             builder = builder.name(&name);

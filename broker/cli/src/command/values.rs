@@ -143,17 +143,34 @@ fn duration_unlike_a_time(text: &str) -> Option<Duration> {
 
 pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
     let text = text.trim();
+    let time = || time_or_age(text).map(Origin::Time);
+    match text.to_lowercase().as_str() {
+        "latest" | "end" | "now" => Ok(Origin::Latest),
+        "earliest" | "beginning" => Ok(Origin::Earliest),
+        _ => text.parse().ok().map(Origin::Offset).or_else(time).ok_or(
+            "write latest, earliest, an offset, an age such as 10m, a date, or a time with its zone such as 2026-05-04T12:00Z",
+        ),
+    }
+}
+
+/// A time with its zone, the beginning of a day in UTC, or an age.
+fn time_or_age(text: &str) -> Option<Timestamp> {
     let age = match text.strip_suffix(" ago") {
         Some(age) => duration(age).ok(),
         None => duration_unlike_a_time(text),
     };
     let ago = || Timestamp::now().checked_sub(age?).ok();
-    let time = || text.parse().ok().or_else(ago).map(Origin::Time);
-    match text.to_lowercase().as_str() {
-        "latest" | "end" | "now" => Ok(Origin::Latest),
-        "earliest" | "beginning" => Ok(Origin::Earliest),
-        _ => text.parse().ok().map(Origin::Offset).or_else(time).ok_or(
-            "write latest, earliest, an offset, an age such as 10m, or a time with its zone such as 2026-05-04T12:00Z",
+    let day = || format!("{text}T00:00Z").parse().ok();
+    text.parse().ok().or_else(day).or_else(ago)
+}
+
+/// The same, but not in the future.
+pub(super) fn earlier(text: &str) -> Result<Timestamp, &'static str> {
+    match time_or_age(text.trim()) {
+        Some(time) if time <= Timestamp::now() => Ok(time),
+        Some(_) => Err("that is in the future; to read all that is stored now, use --exit"),
+        None => Err(
+            "write an age such as 10m, a date such as 2026-05-04, or a time with its zone such as 2026-05-04T12:00Z",
         ),
     }
 }
@@ -171,7 +188,7 @@ pub(super) fn group_origin(text: &str) -> Result<Origin, &'static str> {
         .ok()
         .filter(|start| !matches!(start, Origin::Offset(_)));
     start.ok_or(
-        "write latest, earliest, an age such as 10m, or a time with its zone such as 2026-05-04T12:00Z",
+        "write latest, earliest, an age such as 10m, a date, or a time with its zone such as 2026-05-04T12:00Z",
     )
 }
 

@@ -128,7 +128,7 @@ async fn outcome(
 /// False for a command that never ends by itself, and for a publish without its summary.
 const fn may_have_ended(command: &Command, received: u64) -> bool {
     if let Command::Tail(tail) = command {
-        tail.exit || tail.count.is_some()
+        tail.has_end() || tail.count.is_some()
     } else if let Command::Reply(reply) = command {
         reply.count.is_some()
     } else {

@@ -50,6 +50,13 @@ impl End {
         };
     }
 
+    /// Lowers the end to where the shard was at an earlier time. Without that position, or in another incarnation, all records are newer.
+    pub(super) fn lower(&mut self, earlier: Option<ShardPosition>) {
+        let Self::At(end) = self else { return };
+        let earlier = earlier.filter(|earlier| earlier.incarnation == end.incarnation);
+        end.next = end.next.min(earlier.map_or(Offset::ZERO, |earlier| earlier.next));
+    }
+
     /// Raises the end to the horizon of a snapshot. Compaction has removed records from the snapshot, and the reader
     /// has all that replaced them only when it reaches the horizon. `next` is the reader's offset.
     pub(super) fn raise(&mut self, horizon: Offset, next: Offset) {

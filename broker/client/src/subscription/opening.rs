@@ -16,7 +16,7 @@ use crate::error::{SubscribeError, is_missing};
 use crate::frames::FrameReader;
 use crate::layout::Layout;
 use crate::link::{Link, Links};
-use crate::position::ShardPosition;
+use crate::position::{Position, ShardPosition};
 use crate::reopen::{OpenFailure, present_layout};
 use crate::route::{OpenRoute, Route, SHORTCUT_TIMEOUT};
 
@@ -36,6 +36,8 @@ pub(super) struct SubscribeParams {
     /// With how many of its last records each shard begins; 0 with any other start.
     pub(super) last_records: u64,
     pub(super) until_end: bool,
+    /// Where the shards were at the end time, if there is one.
+    pub(super) ends: Option<Position>,
     /// See [`Subscribe::is_table`].
     pub(super) is_table: bool,
     /// How long the stream or the right to it may be missing before the subscription ends.

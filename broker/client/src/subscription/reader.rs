@@ -221,6 +221,9 @@ impl ShardReader {
         self.reopen_backoff.begin(Instant::now());
         self.cursor.subscribed(&subscribed);
         self.end.subscribed(&subscribed);
+        if let Some(ends) = &self.params.ends {
+            self.end.lower(ends.of(self.shard.0 as usize));
+        }
         self.subscribed = Some(subscribed);
         self.state = State::Open(Box::new(StreamHalves { reader, credit }));
         self.open_route = open_route;
@@ -301,6 +304,8 @@ impl ShardReader {
                 self.set_waiting(waiting);
                 Ok(())
             }
+            // The records that have replaced older ones are newer than the end time.
+            Taken::Snapshot { .. } if self.params.ends.is_some() => Ok(()),
             Taken::Snapshot { horizon } => {
                 let next = self.cursor.position().map(|position| position.next);
                 self.end.raise(horizon, next.unwrap_or_default());

@@ -4,7 +4,7 @@ import inspect
 import os
 import time
 from collections.abc import Iterable, Mapping
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta, timezone
 from typing import TypeAlias
 
 from ._records import DELIVER_AT_HEADER, EPOCH, StoredTime
@@ -192,9 +192,18 @@ def with_deliver_at(headers: Headers, deliver_at: datetime | Seconds | None) -> 
     return [*others, (DELIVER_AT_HEADER, str(milliseconds))]
 
 
+def time_or_day(name: str, value: object) -> int:
+    """A time, or the beginning of a day in UTC, in nanoseconds since 1970."""
+    if not isinstance(value, date):
+        raise TypeError(f"{name} must be a datetime or a date, not {type(value).__name__}")
+    if not isinstance(value, datetime):
+        value = datetime(value.year, value.month, value.day, tzinfo=timezone.utc)
+    return nanoseconds(name, value)
+
+
 def start(value: object) -> tuple[str, int | None]:
-    if isinstance(value, datetime):
-        return "time", nanoseconds("start", value)
+    if isinstance(value, date):
+        return "time", time_or_day("start", value)
     if isinstance(value, int):
         return "offset", unsigned("start", value)
     return str(value), None

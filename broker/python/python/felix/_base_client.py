@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
-from datetime import datetime
+from datetime import date
 from os import PathLike
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
@@ -11,7 +11,7 @@ from ._arguments import Data, Seconds
 from ._member import Callbacks, OnShard
 from ._subscription import OnGap
 
-Start: TypeAlias = Literal["latest", "earliest"] | int | datetime
+Start: TypeAlias = Literal["latest", "earliest"] | int | date
 Policy: TypeAlias = Literal["block", "drop_new", "drop_old"]
 Transport: TypeAlias = Literal["auto", "udp", "tcp"]
 Patterns: TypeAlias = Data | Iterable[Data]
@@ -128,6 +128,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
         shard: int | None = None,
         resume: str | None = None,
         until_end: bool = False,
+        until: date | None = None,
         policy: Policy | None = None,
         window_bytes: int | None = None,
         on_gap: OnGap | None = None,
@@ -136,7 +137,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
 
         Args:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
-                The default is "earliest" with `name` or `until_end`, and otherwise "latest".
+                The default is "earliest" with `name`, `until_end` or `until`, and otherwise "latest".
             last: Begins with the last records of each shard, this many, in place of `start`. Only matching keys count.
             keys: Delivers only the records with one of these keys, or of the `prefixes`. Up to 64 together; not with `name`.
             prefixes: Delivers only the records whose key begins with one of these, or is one of the `keys`.
@@ -146,6 +147,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
             resume: Resumes at the `position()` of a former subscription.
             until_end: Ends after the records that are stored when it opens. A loop then ends, and `receive` raises `ClosedError`.
                 Raises `FinalError` if a compacted stream is written so much faster than it is read that it would never end.
+            until: Like `until_end`, for the records that were stored before this time in the past. Here and in `start`,
+                a date is the beginning of that day in UTC.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default. With "drop_old", the
                 client also buffers no more than this for each shard.
@@ -161,6 +164,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, FireAndForgetT, Subscriptio
         options["shard"] = None if shard is None else check.unsigned("shard", shard)
         options["resume"] = check.text("resume", resume)
         options["until_end"] = check.boolean("until_end", until_end)
+        options["until"] = None if until is None else check.time_or_day("until", until)
         return self._open_subscription(stream, options, on_gap)
 
     def table(
@@ -303,6 +307,7 @@ def _subscribe_options(start: Start | None, policy: Policy | None, window_bytes:
         "shard": None,
         "resume": None,
         "until_end": False,
+        "until": None,
         "keys": [],
         "prefixes": [],
     }
