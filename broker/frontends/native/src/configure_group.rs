@@ -71,5 +71,10 @@ async fn configure(
         dead_letters: request.dead_letters.clone(),
     };
     admit_member_settings(context, &opened.stream, &request.group, &given).await?;
-    Ok(settings_for_members(context, &request.stream, &request.group))
+    Ok(settings_for_members(
+        context,
+        &caller.session,
+        &request.stream,
+        &request.group,
+    ))
 }

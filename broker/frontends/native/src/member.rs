@@ -93,7 +93,7 @@ async fn join_and_serve(
         // An abandoned join must not take the member's place away from its newer QUIC stream.
         () = send.stopped() => return Err(RequestError::stopping()),
         // Boxed, so that its state is freed once the member has joined.
-        joined = Box::pin(GroupMember::join(context, &stream, &shard, request, lane)) => joined?,
+        joined = Box::pin(GroupMember::join(context, &caller.session, &stream, &shard, request, lane)) => joined?,
     };
     let ancestor_wait = member.wait_for_ancestors(&stream)?;
     // A member keeps only its own shard in memory, not all shards of a deleted stream.

@@ -13,7 +13,7 @@ mod writer;
 use std::{collections::HashMap, sync::Arc};
 
 use felix_core::Repair;
-use felix_wire::{Incarnation, Partitioner, Reject, ShardId, record_fits};
+use felix_wire::{Incarnation, Offset, Partitioner, Reject, ShardId, SubscriptionName, record_fits};
 use tokio::{
     sync::{Semaphore, mpsc, oneshot},
     task::JoinSet,
@@ -25,6 +25,7 @@ use crate::{
     service::group_settings::check_dead_letter_stream,
     shards::{
         dead_letter_queue::{Letter, ShardJob},
+        shard::ShardHandle,
         streams::Stream,
     },
 };
@@ -45,53 +46,51 @@ pub enum Discarded {
     Unchanged,
 }
 
-/// Whether a rejection gives a job up if its group has no dead-letter stream.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum GiveUp {
-    /// As Kafka's protocol says.
-    Always,
-    /// Only if it has had all attempts of the group. Otherwise the member has counted on a stream that the group no longer has.
-    AtLimit,
-}
-
-/// Decides on a job that the core has taken as rejected.
+/// Decides on a job that a share consumer has rejected. Without a dead-letter stream it is given up, as Kafka's protocol says.
 pub(super) fn discard(
     context: &BrokerContext,
     job: ShardJob,
     reject: Reject,
-    give_up: GiveUp,
 ) -> Result<Discarded, RequestError> {
-    let catalogue = context.catalogue.current();
-    let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
-    if settings.dead_letters.is_some() {
-        let pending = order(context, job, reject, true);
+    let stream = job.stream.name().as_str();
+    let settings = context
+        .catalogue
+        .current()
+        .group_settings(stream, job.group.as_str());
+    if let Some(target) = settings.dead_letters {
+        let pending = order(context, job, target, reject, true);
         return Ok(pending.map_or(Discarded::Unchanged, Discarded::Letter));
     }
-    let is_at_limit = settings
-        .max_attempts
-        .is_some_and(|limit| job.found.failures >= limit);
-    if give_up == GiveUp::AtLimit && !is_at_limit {
-        repair(context, &job, Repair::RetryAfterBackoff)?;
-    } else if repair(context, &job, Repair::Finish)? {
-        let stream = job.stream.name().as_str();
-        context
-            .discarded_jobs
-            .count(stream, job.group.as_str(), |counts| counts.given_up += 1);
-        return Ok(Discarded::GivenUp);
+    if !repair(context, &job, Repair::Finish)? {
+        return Ok(Discarded::Unchanged);
     }
-    Ok(Discarded::Unchanged)
+    context
+        .discarded_jobs
+        .count(stream, job.group.as_str(), |counts| counts.given_up += 1);
+    Ok(Discarded::GivenUp)
+}
+
+/// The reason for the letter of a job that has had all its attempts before it reached the member.
+pub(super) fn known_reason(shard: &ShardHandle, group: &SubscriptionName, offset: Offset) -> String {
+    let known = shard.read_core(|core| {
+        let error = core.groups().view(group)?.last_error(offset)?;
+        Some(error.split(outcome::NOT_STORED).next()?.to_owned())
+    });
+    known.unwrap_or_else(|| "the last attempt left no reason: its member may have crashed".to_owned())
 }
 
 /// Has a dead letter written. `None` if the job has one on its way.
 pub(super) fn order(
     context: &BrokerContext,
     job: ShardJob,
+    target: String,
     reject: Reject,
     is_rejected: bool,
 ) -> Option<PendingLetter> {
     let (done, pending) = oneshot::channel();
     let letter = Letter {
         job,
+        target,
         attempts: reject.attempts,
         reason: felix_dead_letter::shortened(&reject.reason),
         failed_at: context.clock.now(),
@@ -123,7 +122,7 @@ pub(crate) async fn run(context: &Arc<BrokerContext>) {
         }
         let letter = context.dead_letters.pop().await;
         tokio::task::consume_budget().await;
-        let (target, shard, bytes) = match address(context, &mut reader, &letter.job).await {
+        let (target, shard, bytes) = match address(context, &mut reader, &letter).await {
             Ok(address) => address,
             Err(failure) => {
                 outcome::fail(context, letter, &failure);
@@ -156,16 +155,9 @@ pub(crate) async fn run(context: &Arc<BrokerContext>) {
 async fn address(
     context: &BrokerContext,
     reader: &mut JobReader,
-    job: &ShardJob,
+    Letter { job, target, .. }: &Letter,
 ) -> Result<(Arc<Stream>, ShardId, usize), Failure> {
-    let catalogue = context.catalogue.current();
-    let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
-    let Some(name) = settings.dead_letters else {
-        return Err(Failure::Other(
-            "the group no longer has a dead-letter stream".to_owned(),
-        ));
-    };
-    let target = check_dead_letter_stream(context, &job.stream, &name)?;
+    let target = check_dead_letter_stream(context, &job.stream, target)?;
     let single = reader.read(context, job).await?;
     let record = records::only_record(&single)?;
     let limit = context.max_record_bytes;

@@ -11,7 +11,7 @@ use crate::{
     base::{request_error::RequestError, shutdown::Phase},
     context::BrokerContext,
     service::{
-        dead_letters::{Discarded, GiveUp, discard},
+        dead_letters::{Discarded, discard},
         member_settings::update_backoff,
         reader::ShardReader,
     },
@@ -164,7 +164,7 @@ impl HostedMember {
             group: self.consumer.group.clone(),
             found,
         };
-        discard(&self.context, job, reject, GiveUp::Always)
+        discard(&self.context, job, reject)
     }
 
     /// Waits until no crash can undo what the member has settled.

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use felix_core::MemberOutput;
+use felix_core::{MemberOutput, Repair};
 use felix_log::Read;
 use felix_wire::{
     ErrorCode, Frame, Gap, GapReason, Generation, GroupSettings, JoinGroup, Offset, Reject, ShardId,
@@ -23,12 +23,13 @@ use tokio::{
 };
 
 use crate::{
+    auth::session::Session,
     base::{metrics::LaneCounters, request_error::RequestError},
     context::BrokerContext,
     service::{
-        dead_letters::{Discarded, GiveUp, PendingLetter, discard},
+        dead_letters::{PendingLetter, known_reason, order, repair},
         local_shard::LocalShard,
-        member_settings::{settings_for_members, update_backoff},
+        member_settings::{held_for_member, settings_for_members, update_backoff},
     },
     shards::{
         dead_letter_queue::ShardJob,
@@ -44,6 +45,7 @@ const LETTERS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Takes and settles the jobs of one group in one shard. Dropping it disconnects the member.
 pub struct GroupMember<'a> {
     context: &'a BrokerContext,
+    session: Arc<Session>,
     membership: Membership<'a>,
     shard: &'a Arc<ShardHandle>,
     request: &'a JoinGroup,
@@ -59,6 +61,7 @@ impl<'a> GroupMember<'a> {
     /// Joins the group, and creates it in this shard if necessary. Returns once that is stored.
     pub async fn join(
         context: &'a BrokerContext,
+        session: &Arc<Session>,
         stream: &Arc<Stream>,
         LocalShard(shard): &'a LocalShard,
         request: &'a JoinGroup,
@@ -66,6 +69,7 @@ impl<'a> GroupMember<'a> {
     ) -> Result<Self, RequestError> {
         Ok(Self {
             context,
+            session: Arc::clone(session),
             membership: groups::join(context, stream, shard, request).await?,
             shard,
             request,
@@ -114,6 +118,7 @@ impl<'a> GroupMember<'a> {
         update_backoff(self.context, stream, self.membership.view())?;
         Ok(Some(settings_for_members(
             self.context,
+            &self.session,
             stream,
             &self.request.group,
         )))
@@ -178,8 +183,11 @@ impl<'a> GroupMember<'a> {
         }?)
     }
 
-    fn reject(&self, reject: Reject) -> Result<(), RequestError> {
+    fn reject(&self, mut reject: Reject) -> Result<(), RequestError> {
         let offset = reject.offset;
+        if reject.reason.is_empty() {
+            reject.reason = known_reason(self.shard, &self.request.group, offset);
+        }
         let found = self.membership.apply(|groups, own| {
             groups.note_failure(own, offset, &reject.reason);
             groups.reject(own, offset)
@@ -195,18 +203,21 @@ impl<'a> GroupMember<'a> {
             group: group.clone(),
             found,
         };
-        match discard(self.context, job, reject, GiveUp::AtLimit)? {
-            Discarded::Letter(pending) => {
-                let mut letters = self.letters.lock();
-                let is_done = |letter: &mut PendingLetter| letter.try_recv() != Err(TryRecvError::Empty);
-                while letters.pop_front_if(is_done).is_some() {}
-                letters.push_back(pending);
-            }
-            // This is the only trace of the job, so no limit applies to these lines.
-            Discarded::GivenUp => {
-                tracing::warn!(stream = %subscribe.stream, %group, shard = %subscribe.shard, %offset, "a group has given up a job");
-            }
-            Discarded::Unchanged => {}
+        let held = held_for_member(
+            &self.context.catalogue.current(),
+            &self.session,
+            &subscribe.stream,
+            group,
+        );
+        let Some(target) = held.dead_letters else {
+            // The member has counted on a stream that the group no longer has.
+            return repair(self.context, &job, Repair::RetryAfterBackoff).map(drop);
+        };
+        if let Some(pending) = order(self.context, job, target, reject, true) {
+            let mut letters = self.letters.lock();
+            let is_done = |letter: &mut PendingLetter| letter.try_recv() != Err(TryRecvError::Empty);
+            while letters.pop_front_if(is_done).is_some() {}
+            letters.push_back(pending);
         }
         Ok(())
     }

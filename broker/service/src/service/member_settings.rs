@@ -1,26 +1,59 @@
 //! Passes the settings of groups from the catalogue to their members, and to the core.
 
+use felix_catalogue::Catalogue;
 use felix_wire::{Backoff, GroupSettings, StreamName, SubscriptionName};
 
-use crate::{base::request_error::RequestError, context::BrokerContext, shards::shard::MemberView};
+use crate::{
+    auth::{policy::Action, session::Session},
+    base::request_error::RequestError,
+    context::BrokerContext,
+    shards::shard::MemberView,
+};
 
-/// What the members of a group have to know of its settings.
+/// What holds for one of Felix's members.
+///
+/// Kafka's settings go by a group's name alone, so their author may know nothing of this stream. They count only if they name a dead-letter
+/// stream to which the member may publish, as for a share consumer. So they neither drop its jobs nor hand them to a stranger.
+pub(super) fn held_for_member(
+    catalogue: &Catalogue,
+    session: &Session,
+    stream: &StreamName,
+    group: &SubscriptionName,
+) -> felix_catalogue::GroupSettings {
+    let settings = catalogue.group_settings(stream.as_str(), group.as_str());
+    let letters = settings
+        .dead_letters
+        .as_deref()
+        .and_then(|name| StreamName::new(name).ok());
+    let is_usable = |letters: StreamName| letters != *stream && session.may(&letters, Action::Publish);
+    if catalogue.group(stream.as_str(), group.as_str()).is_some() || letters.is_some_and(is_usable) {
+        return settings;
+    }
+    felix_catalogue::GroupSettings::default()
+}
+
+/// What a member of a group has to know of its settings.
 pub fn settings_for_members(
     context: &BrokerContext,
+    session: &Session,
     stream: &StreamName,
     group: &SubscriptionName,
 ) -> GroupSettings {
     let catalogue = context.catalogue.current();
-    let settings = catalogue.group_settings(stream.as_str(), group.as_str());
+    let settings = held_for_member(&catalogue, session, stream, group);
     GroupSettings {
         version: catalogue.version(),
         is_ordered: settings.is_ordered,
         has_dead_letters: settings.dead_letters.is_some(),
         max_attempts: settings.max_attempts,
-        backoff: Backoff {
-            first_ms: settings.backoff_first_ms,
-            max_ms: settings.backoff_max_ms,
-        },
+        backoff: backoff_of(&settings),
+    }
+}
+
+const fn backoff_of(settings: &felix_catalogue::GroupSettings) -> Backoff {
+    Backoff {
+        first_ms: settings.backoff_first_ms,
+        max_ms: settings.backoff_max_ms,
     }
 }
 
@@ -30,6 +63,7 @@ pub(super) fn update_backoff(
     stream: &StreamName,
     member: MemberView<'_>,
 ) -> Result<(), RequestError> {
-    let backoff = settings_for_members(context, stream, &member.consumer.group).backoff;
+    let catalogue = context.catalogue.current();
+    let backoff = backoff_of(&catalogue.group_settings(stream.as_str(), member.consumer.group.as_str()));
     Ok(member.apply(|groups, own| groups.set_backoff(own, backoff))?)
 }

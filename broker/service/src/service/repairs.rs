@@ -93,11 +93,11 @@ async fn change(context: &BrokerContext, job: &ShardJob, change: Repair, if_miss
 async fn make_dead_letter(context: &BrokerContext, job: &ShardJob, reason: &str) -> Repaired {
     let catalogue = context.catalogue.current();
     let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
-    if settings.dead_letters.is_none() {
+    let Some(target) = settings.dead_letters else {
         let message =
             "the group has no dead-letter stream; give it one with `felix groups update`, or skip the job";
         return Ok(Err(message.to_owned()));
-    }
+    };
     let reject = Reject {
         offset: job.found.offset,
         attempts: job.found.failures,
@@ -107,7 +107,7 @@ async fn make_dead_letter(context: &BrokerContext, job: &ShardJob, reason: &str)
         let message = "the job's dead letter is still being written; `felix groups show` lists the job until that is done";
         RequestError::new(ErrorCode::Overloaded, message)
     };
-    let pending = order(context, job.clone(), reject, false).ok_or_else(is_slow)?;
+    let pending = order(context, job.clone(), target, reject, false).ok_or_else(is_slow)?;
     let written = timeout(LETTER_TIMEOUT, pending).await.map_err(|_| is_slow())?;
     written.map_err(|_| RequestError::stopping())
 }

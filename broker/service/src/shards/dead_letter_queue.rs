@@ -25,6 +25,8 @@ pub(crate) struct ShardJob {
 /// The order for one dead letter.
 pub(crate) struct Letter {
     pub(crate) job: ShardJob,
+    /// The name of the dead-letter stream.
+    pub(crate) target: String,
     pub(crate) attempts: u32,
     pub(crate) reason: String,
     pub(crate) failed_at: Nanos,

@@ -9,8 +9,6 @@ use super::{JobKey, State, Verdict, in_progress::Lease};
 const TIMED_OUT: &str = "the job exceeded its ack timeout";
 /// The reason in a dead letter for which the program has given none.
 const NACKED: &str = "the job was nacked without a reason";
-const UNREPORTED: &str =
-    "the last attempt left no reason: its member may have crashed, or its first dead letter was not stored";
 
 impl State {
     /// Takes settings, unless the member has later ones from another shard.
@@ -50,11 +48,11 @@ impl State {
         self.end_lease(lease, verdict);
     }
 
-    /// Rejects a job that the program has not seen, because it has had all its attempts.
+    /// Rejects a job that the program has not seen, because it has had all its attempts. The shard fills in its last error.
     pub(in crate::group) fn reject_exhausted(&mut self, key: JobKey) {
         let verdict = Verdict::Reject {
             attempts: self.in_progress.lease(&key).attempt - 1,
-            reason: UNREPORTED.to_owned(),
+            reason: String::new(),
         };
         self.settle(key, verdict);
     }

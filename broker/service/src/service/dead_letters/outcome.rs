@@ -11,6 +11,11 @@ use crate::{
     shards::dead_letter_queue::{Letter, ShardJob},
 };
 
+/// In a job's last error, this stands between its own reason and why its letter has failed.
+pub(super) const NOT_STORED: &str = "; its dead letter was not stored: ";
+/// The bytes of that reason. The last error is cut, and has to keep the remedy.
+const KEPT_REASON_BYTES: usize = 100;
+
 /// Why a dead letter was not stored.
 pub(super) enum Failure {
     RecordGone,
@@ -60,7 +65,8 @@ pub(super) fn fail(context: &BrokerContext, letter: Letter, failure: &Failure) {
         "dead letters",
         format_args!("the job at offset {offset} in shard {shard} of the stream {stream} stays in the group {group}, because its dead letter was not stored: {failure}"),
     );
-    let error = format!("its dead letter was not stored: {failure}");
+    let reason = &letter.reason[..letter.reason.floor_char_boundary(KEPT_REASON_BYTES)];
+    let error = format!("{reason}{NOT_STORED}{failure}");
     let noted = job.shard.with_groups(context.session_clock.now(), |groups| {
         groups.note_error(group, offset, &error);
         Ok(())
