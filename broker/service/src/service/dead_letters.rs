@@ -31,7 +31,7 @@ use crate::{
 };
 use outcome::Failure;
 use records::JobReader;
-use writer::{Addressed, MAX_BYTES_IN_FLIGHT, Writer};
+use writer::{Addressed, MAX_BYTES_IN_FLIGHT, MAX_BYTES_OF_STREAM, Writer};
 
 /// Completes when a dead letter is stored and its job is acknowledged, or with the reason why it is not.
 pub type PendingLetter = oneshot::Receiver<Result<(), String>>;
@@ -113,6 +113,7 @@ pub(crate) async fn run(context: &Arc<BrokerContext>) {
     let in_flight = Arc::new(Semaphore::new(MAX_BYTES_IN_FLIGHT));
     let mut writers: HashMap<(Incarnation, ShardId), (String, mpsc::UnboundedSender<Addressed>)> =
         HashMap::new();
+    let mut of_streams: HashMap<Incarnation, Arc<Semaphore>> = HashMap::new();
     let mut tasks = JoinSet::new();
     let mut reader = JobReader::default();
     loop {
@@ -138,11 +139,14 @@ pub(crate) async fn run(context: &Arc<BrokerContext>) {
                     .get(name)
                     .is_some_and(|stream| stream.incarnation() == *incarnation)
             });
+            of_streams.retain(|_, budget| Arc::strong_count(budget) > 1);
             while tasks.try_join_next().is_some() {}
         }
         let (_, sender) = writers.entry(key).or_insert_with(|| {
             let (sender, letters) = mpsc::unbounded_channel();
-            tasks.spawn(Writer::new(context, &in_flight, &target, shard).run(letters));
+            let budget = || Arc::new(Semaphore::new(MAX_BYTES_OF_STREAM));
+            let of_stream = of_streams.entry(target.incarnation()).or_insert_with(budget);
+            tasks.spawn(Writer::new(context, [of_stream, &in_flight], &target, shard).run(letters));
             (target.name().to_string(), sender)
         });
         sender

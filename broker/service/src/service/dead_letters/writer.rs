@@ -31,8 +31,10 @@ use crate::{
 const BATCH_BYTES: usize = 64 << 10;
 /// The most bytes in the batches of all writers. It also bounds the memory of the brokers that get them.
 pub(super) const MAX_BYTES_IN_FLIGHT: usize = 4 << 20;
-/// The most that one batch takes of them, so that a large letter for a slow shard leaves room for others.
-const MAX_BYTES_OF_ONE: usize = MAX_BYTES_IN_FLIGHT / 4;
+/// The most that one dead-letter stream takes of them, so that a slow one leaves room for others.
+pub(super) const MAX_BYTES_OF_STREAM: usize = MAX_BYTES_IN_FLIGHT / 2;
+/// The same for one batch, so that a large letter for a slow shard leaves room for the other shards.
+const MAX_BYTES_OF_ONE: usize = MAX_BYTES_OF_STREAM / 4;
 /// For how long a batch is tried. That outlasts a failover, and ends before the rejected jobs come again.
 const TIMEOUT: Duration = Reject::DELAY.saturating_sub(Duration::from_secs(10));
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -46,7 +48,8 @@ pub(super) struct Addressed {
 
 pub(super) struct Writer {
     context: Arc<BrokerContext>,
-    in_flight: Arc<Semaphore>,
+    /// The budgets of its stream and of the broker, in the order in which a batch waits for them.
+    in_flight: [Arc<Semaphore>; 2],
     /// An idle writer must not keep a deleted stream in memory, so it has only these.
     stream: String,
     incarnation: Incarnation,
@@ -58,13 +61,13 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(
         context: &Arc<BrokerContext>,
-        in_flight: &Arc<Semaphore>,
+        in_flight: [&Arc<Semaphore>; 2],
         stream: &Stream,
         shard: ShardId,
     ) -> Self {
         Self {
             context: Arc::clone(context),
-            in_flight: Arc::clone(in_flight),
+            in_flight: in_flight.map(Arc::clone),
             stream: stream.name().to_string(),
             incarnation: stream.incarnation(),
             shard,
@@ -104,8 +107,12 @@ impl Writer {
         };
         let (max_bytes, limit) = batch_limit(&context, &stream.spec());
         let (letters, bytes) = take_batch(waiting, BATCH_BYTES.min(max_bytes / 2));
-        let in_flight = Arc::clone(&self.in_flight);
-        let _turn = in_flight.acquire_many(bytes.min(MAX_BYTES_OF_ONE) as u32).await;
+        let [of_stream, of_broker] = self.in_flight.clone();
+        let permits = bytes.min(MAX_BYTES_OF_ONE) as u32;
+        let _turns = (
+            of_stream.acquire_many(permits).await,
+            of_broker.acquire_many(permits).await,
+        );
         let _memory = context.memory.hold(bytes as u64);
         let mut builder = BatchBuilder::new(BytesMut::new(), max_bytes);
         let letters = fill(&context, &mut builder, letters, limit).await;
