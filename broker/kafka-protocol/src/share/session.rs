@@ -296,6 +296,11 @@ impl Session {
 }
 
 impl Settlements {
+    /// Whether the consumer's program has worked on a record, with any outcome.
+    pub const fn has_verdict(&self) -> bool {
+        !(self.accepted.is_empty() && self.failed.is_empty() && self.discarded.is_empty())
+    }
+
     fn fail(&mut self, offsets: Range<Offset>, attempt: u32, reason: Reason, rules: Rules) {
         if reason == Reason::Rejected || rules.attempts.is_some_and(|limit| attempt >= limit) {
             self.discarded.push(Discarded {

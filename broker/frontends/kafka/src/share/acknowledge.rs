@@ -83,7 +83,7 @@ pub(super) async fn apply(
             }
         }
     }
-    if decided.iter().any(|(_, settled)| !settled.accepted.is_empty()) {
+    if decided.iter().any(|(_, settled)| settled.has_verdict()) {
         session.note_acceptance();
     }
     // The loss of an isolated record would use up an attempt, although the consumer may only have prefetched it.
