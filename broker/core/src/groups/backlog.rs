@@ -49,10 +49,10 @@ pub struct CountedJobs {
 }
 
 impl CountedJobs {
-    /// Counts the deliveries of a read that has begun at `from`. `lost_in` says how many records a gap may have had. They count as due,
+    /// Counts some offsets, as far as a read from their start has delivered them. `lost_in` says how many records a gap may have had. They count as due,
     /// because a member has to learn of them.
     pub fn new(
-        from: Offset,
+        Range { start: from, end }: Range<Offset>,
         deliveries: &[Delivery],
         now: Nanos,
         lost_in: impl Fn(Range<Offset>) -> u64,
@@ -65,7 +65,7 @@ impl CountedJobs {
         };
         for delivery in deliveries {
             let start = counted.offsets.end;
-            counted.offsets.end = delivery.end().unwrap_or(start).max(start);
+            counted.offsets.end = delivery.end().unwrap_or(start).min(end).max(start);
             match delivery {
                 Delivery::Batch { batch, .. } => counted.count(batch, start..counted.offsets.end, now),
                 Delivery::Gap(_) => counted.due += lost_in(start..counted.offsets.end),
@@ -73,6 +73,10 @@ impl CountedJobs {
         }
         counted.join_periods(now);
         counted
+    }
+
+    pub(crate) const fn end(&self) -> Offset {
+        self.offsets.end
     }
 
     fn count(&mut self, batch: &Batch, offsets: Range<Offset>, now: u64) {
@@ -147,6 +151,8 @@ pub(crate) struct JobCounts {
 pub(crate) struct Backlog {
     /// In the order of their offsets. They do not overlap.
     spans: Vec<CountedJobs>,
+    /// The jobs that an ordered group has dispatched. Its member keeps those that are not due, and does not postpone them.
+    dispatched: Option<CountedJobs>,
 }
 
 impl Backlog {
@@ -176,6 +182,29 @@ impl Backlog {
         if let Some(at) = smallest {
             self.spans[at - 1].join(removed, now);
         }
+    }
+
+    /// Where counting the dispatched jobs goes on, if the group has finished the offsets below `position`.
+    pub(crate) fn dispatched_end(&self, position: Offset) -> Offset {
+        let counted = self.dispatched.as_ref();
+        counted.map_or(position, |counted| counted.offsets.end.max(position))
+    }
+
+    pub(crate) fn add_dispatched(&mut self, counted: CountedJobs, now: u64) {
+        match &mut self.dispatched {
+            Some(earlier) if earlier.offsets.end == counted.offsets.start => earlier.join(counted, now),
+            Some(earlier) if earlier.offsets.end > counted.offsets.start => {}
+            Some(_) | None => self.dispatched = Some(counted),
+        }
+    }
+
+    /// How many of the dispatched jobs are known not to be due.
+    pub(crate) fn dispatched_for_later(&self, position: Offset, now: u64) -> u64 {
+        let counted = self
+            .dispatched
+            .as_ref()
+            .filter(|counted| counted.offsets.end > position);
+        counted.map_or(0, |counted| counted.jobs() - counted.due_at(now))
     }
 
     /// Frees the spans that the group has dispatched.

@@ -233,7 +233,12 @@ impl Group {
 
     /// See [`GroupAccess::add_counted_jobs`](crate::GroupAccess::add_counted_jobs).
     pub(crate) fn add_counted_jobs(&mut self, jobs: CountedJobs) {
-        self.queue.backlog.add(jobs, self.queue.timer.wall_millis());
+        let (next, now) = (self.queue.ledger.next(), self.queue.timer.wall_millis());
+        if self.order().is_some() && jobs.end() <= next {
+            self.queue.backlog.add_dispatched(jobs, now);
+        } else {
+            self.queue.backlog.add(jobs, now);
+        }
     }
 
     /// Bytes of memory, without those of kept batches.

@@ -100,9 +100,14 @@ impl Queue {
         let (runs, schedule, now) = (self.runs(), self.ledger.schedule(), self.timer.wall_millis());
         let undispatched = self.backlog.count(self.ledger.next()..tail, now);
         let due = schedule.due_records(now);
+        let dispatched = runs.records() - runs.later_records();
+        let position = runs
+            .first_from(Offset::ZERO)
+            .map_or(tail, |(first, _)| first.start);
+        let kept = self.backlog.dispatched_for_later(position, now).min(dispatched);
         JobCounts {
-            due: runs.records() - runs.later_records() + due + undispatched.due,
-            later: runs.later_records() + schedule.records().saturating_sub(due) + undispatched.later,
+            due: dispatched - kept + due + undispatched.due,
+            later: kept + runs.later_records() + schedule.records().saturating_sub(due) + undispatched.later,
         }
     }
 

@@ -3,12 +3,17 @@
 mod jobs;
 mod stop;
 
+use core::{ops::Range, time::Duration};
+
 use felix_wire::{Offset, SubscriptionName};
 
 use super::{GroupReport, Groups, group::Group};
 use crate::cursor::Delivery;
 pub use jobs::{JobOrder, JobSelection, JobState, JobStatus};
 pub use stop::{ShardCondition, StopReason};
+
+/// An ordered group that has finished no job for this long may only wait for jobs that are not due.
+const COUNT_DISPATCHED_AFTER: Duration = Duration::from_secs(2);
 
 /// One group of a shard, as it was after its latest operation or tick.
 #[derive(Clone, Copy, Debug)]
@@ -53,15 +58,22 @@ impl<'a> GroupView<'a> {
         queue.backlog.end(queue.ledger.next())
     }
 
-    /// Where jobs should be [counted](crate::GroupAccess::add_counted_jobs), if anywhere below the shard's stable offset. A fast group
+    /// The offsets whose jobs should be [counted](crate::GroupAccess::add_counted_jobs), if any lie below the shard's stable offset. A fast group
     /// needs no count, because it soon passes its jobs itself.
-    pub fn uncounted_from(self, stable: Offset) -> Option<Offset> {
+    pub fn uncounted(self, stable: Offset) -> Option<Range<Offset>> {
         let queue = self.group.queue();
+        let dispatched = queue.backlog.dispatched_end(self.group.position())..queue.ledger.next();
+        if self.group.order().is_some()
+            && queue.progress.stalled_for() >= COUNT_DISPATCHED_AFTER
+            && !dispatched.is_empty()
+        {
+            return Some(dispatched);
+        }
         let is_wanted = self.counted_to() < stable
             && self.group.kind().needs_old_records()
             && !queue.progress.is_fast()
             && queue.backlog.is_worth_counting(queue.timer.wall_millis());
-        is_wanted.then(|| self.counted_to())
+        is_wanted.then(|| self.counted_to()..Offset(u64::MAX))
     }
 
     /// Its entry in [`Groups::reports`]. `tail` is the shard's.

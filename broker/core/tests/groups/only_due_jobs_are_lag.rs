@@ -10,8 +10,13 @@ use super::leader::{Leader, jobs_in, join_frame, name, settlement};
 /// Does what the broker's task does, and returns the lag and the postponed jobs.
 fn count(leader: &mut Leader) -> (u64, u64) {
     leader.pass(Duration::ZERO);
-    while let Some(from) = leader.view().uncounted_from(leader.shard.stable_offset()) {
-        let jobs = CountedJobs::new(from, &leader.read(from), leader.wall_time(), |_| 0);
+    while let Some(offsets) = leader.view().uncounted(leader.shard.stable_offset()) {
+        let jobs = CountedJobs::new(
+            offsets.clone(),
+            &leader.read(offsets.start),
+            leader.wall_time(),
+            |_| 0,
+        );
         leader
             .groups(|groups| groups.add_counted_jobs(&name(0), jobs))
             .unwrap();

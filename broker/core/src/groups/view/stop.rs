@@ -97,6 +97,12 @@ impl GroupView<'_> {
         let undecided = queue.ledger.next().max(shard.stable).distance_to(shard.tail);
         let has_waiting = shard.lag > runs.records_in_progress() - runs.isolated_records() + undecided;
         let are_all_retried = runs.retried_records() >= runs.active_records().max(1);
+        // The jobs behind a key that keeps failing are with the member, and have not failed themselves.
+        let stuck_key = self
+            .group
+            .order()
+            .and_then(|order| order.stuck_key(queue, shard.tail));
+        let waits_for_retries = stuck_key.is_some() && runs.retried_records() > 0;
         if undecided > 0 && !has_waiting {
             Some(StopReason::OpenTransaction)
         } else if is_ordered_by_shard && first_is_taken && shard.lag > 1 {
@@ -107,7 +113,7 @@ impl GroupView<'_> {
             Some(StopReason::DelayedJobs)
         } else if has_waiting && queue.capacity() == 0 {
             Some(StopReason::UnacknowledgedJobs)
-        } else if are_all_retried {
+        } else if are_all_retried || waits_for_retries {
             Some(StopReason::Retries)
         } else {
             has_waiting.then_some(StopReason::BusyMembers)

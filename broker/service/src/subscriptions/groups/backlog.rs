@@ -60,7 +60,7 @@ fn uncounted_in(stream: &Arc<Stream>) -> Vec<Uncounted> {
     for (number, shard) in stream.shards() {
         let groups = shard.read_core(|core| {
             let views = GroupView::all(core.groups());
-            let uncounted = views.filter(|view| view.uncounted_from(core.stable_offset()).is_some());
+            let uncounted = views.filter(|view| view.uncounted(core.stable_offset()).is_some());
             Vec::from_iter(uncounted.map(|view| view.name().clone()))
         });
         all.extend(groups.into_iter().map(|group| Uncounted {
@@ -102,9 +102,9 @@ impl Uncounted {
             group,
         } = self;
         super::storage::prepare(context, shard)?;
-        let from =
-            shard.try_read_core(|core| core.groups().view(group)?.uncounted_from(core.stable_offset()))?;
-        let Some(from) = from else {
+        let offsets =
+            shard.try_read_core(|core| core.groups().view(group)?.uncounted(core.stable_offset()))?;
+        let Some(offsets) = offsets else {
             return Ok(false);
         };
         let peek = Peek {
@@ -114,9 +114,9 @@ impl Uncounted {
             shard,
             group,
         };
-        let deliveries = peek.read(from, READ_BYTES).await?;
+        let deliveries = peek.read(offsets.start, READ_BYTES).await?;
         let lost_in = |offsets| shard.jumps_for_lags().records_in(offsets);
-        let jobs = CountedJobs::new(from, &deliveries, context.clock.now(), lost_in);
+        let jobs = CountedJobs::new(offsets, &deliveries, context.clock.now(), lost_in);
         shard.with_groups(context.session_clock.now(), |groups| {
             groups.add_counted_jobs(group, jobs)
         })?;
