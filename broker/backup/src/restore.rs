@@ -209,6 +209,7 @@ pub async fn restore(
     }
     notes.extend(transactions::note_on_gaps(&entry, gaps));
     let is_served = wait_until_served(cluster, name, is_quorum(&request.spec)).await;
+    notes.extend(group_settings::note(&entry, name));
     notes.extend(share_groups::note(cluster, &entry, name).await);
     Ok(Some(Restored {
         is_served,
@@ -344,7 +345,8 @@ async fn fill(
     request: &BeginRestore<Value>,
     restore: &Restore,
 ) -> Result<Vec<Uploaded>, Error> {
-    group_settings::put(cluster, entry, restore).await?;
+    let is_copy = options.name.as_ref().is_some_and(|name| *name != entry.name);
+    group_settings::put(cluster, entry, is_copy, restore).await?;
     share_groups::announce(cluster, entry, restore).await?;
     let upload = async |number: usize| {
         let upload = ShardUpload {

@@ -79,6 +79,16 @@ pub enum SettingsRefusal {
         /// The group's name.
         group: String,
     },
+    /// The stream's owner would take away the dead letters that the group's members give it.
+    #[error(
+        "the workers of group {group} give it {present}, which this declaration would end; declare the same values, or take them out of the program and run `felix groups update --undeclare`"
+    )]
+    WouldEndDeadLetters {
+        /// The group's name.
+        group: String,
+        /// Its settings in words.
+        present: String,
+    },
     /// A limit is reached.
     #[error("at most {0} groups of {1} can have settings; delete groups that are not needed")]
     TooMany(usize, &'static str),
@@ -115,6 +125,18 @@ impl StreamEntry {
                 owner: owner.to_owned(),
             })
         })
+    }
+
+    fn check_keeps_dead_letters(&self, group: &str, spec: &GroupSpec) -> Result<(), SettingsRefusal> {
+        match self.groups.get(group) {
+            Some(present) if !present.is_declared() && spec.dead_letters.is_none() => {
+                Err(SettingsRefusal::WouldEndDeadLetters {
+                    group: group.to_owned(),
+                    present: present.settings().failure_policy().to_string(),
+                })
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// The groups of a stream without an owner stay declared, and commands may change them.
@@ -164,7 +186,10 @@ impl Catalogue {
         let present = match self.group(stream, group) {
             Some(entry) => entry.spec.clone(),
             None => GroupSpec {
-                max_attempts: held.max_attempts,
+                // Beside a dead-letter stream, no number would stand for the default.
+                max_attempts: held
+                    .max_attempts
+                    .or(held.dead_letters.as_ref().map(|_| KAFKA_NO_LIMIT)),
                 dead_letters: held.dead_letters.clone(),
                 ..GroupSpec::default()
             },
@@ -279,6 +304,7 @@ impl Catalogue {
         groups.retain(|name, group| group.source != GroupSource::Owner || specs.contains_key(name));
         for (name, spec) in specs {
             self.check_team_has_dead_letters(entry, spec)?;
+            entry.check_keeps_dead_letters(name, spec)?;
             insert(&mut groups, name, spec.clone(), GroupSource::Owner, now_ns)?;
         }
         self.put_groups(stream, groups)

@@ -39,7 +39,7 @@ pub(crate) async fn run(
 
 async fn create(flags: &CreateGroup, api: &Client, options: Options) -> Result<(), Failure> {
     let CreateGroup { stream, name, .. } = flags;
-    fetch(api, stream, options).await?;
+    let listed = fetch(api, stream, options).await?;
     let declared = api
         .create_group(stream, name, &flags.changes())
         .await
@@ -47,6 +47,7 @@ async fn create(flags: &CreateGroup, api: &Client, options: Options) -> Result<(
     if !declared.created && (flags.start.is_some() || flags.offsets.is_some()) {
         output::note("the group existed, so it has kept its position; `groups reset` moves it");
     }
+    note_contradicted_members(&listed, name, &declared.settings);
     let verb = if declared.created { "created" } else { "declared" };
     report(stream, name, verb, &declared, options).await
 }
@@ -70,7 +71,25 @@ async fn update(flags: &UpdateGroup, api: &Client, options: Options) -> Result<(
         .update_group(stream, name, &flags.changes())
         .await
         .map_err(explain)?;
+    note_contradicted_members(&listed, name, &declared.settings);
     report(stream, name, "updated", &declared, options).await
+}
+
+/// Running workers follow the change, so it may be hours until one that passes the former values is refused.
+fn note_contradicted_members(listed: &Value, name: &str, now: &GroupSettings) {
+    let group = items(&listed["groups"])
+        .iter()
+        .find(|group| group["name"] == name);
+    if let Some(before) = group.and_then(|group| GroupSettings::deserialize(&group["settings"]).ok())
+        && before.dead_letters.is_some()
+        && !before.declared
+        && (before.max_attempts, &before.dead_letters) != (now.max_attempts, &now.dead_letters)
+    {
+        output::note(&format!(
+            "warning: workers that pass the former values ({}) are refused at their next start; take those out of the program, or undo this with --undeclare",
+            describe(&before)
+        ));
+    }
 }
 
 async fn report(

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use felix_admin::GroupUsers;
 use felix_catalogue::{Catalogue, ChangeError, GroupChanges, GroupSpec, GroupStart, SettingsRefusal};
-use felix_wire::{ErrorCode, GroupKind, SubscriptionName};
+use felix_wire::{ErrorCode, GroupKind, RESPONDERS_GROUP, StreamClass, SubscriptionName};
 
 use super::{
     group_placement::{IfExists, Placement, PlacementError, place_group},
@@ -81,7 +81,10 @@ pub async fn declare_group(
     let may_change = matches!(declaration, Declaration::Update);
     let declare = |next: &mut Catalogue| next.change_group(stream_name, group, &changes, may_change, now);
     let spec = declare(&mut trial)?;
-    if let Some(letters) = changes.named_stream() {
+    // A stream that comes from Kafka's settings of the name has not been checked for this one.
+    let is_inherited = context.catalogue.current().group(stream_name, group).is_none();
+    let inherited = spec.dead_letters.as_deref().filter(|_| is_inherited);
+    if let Some(letters) = changes.named_stream().or(inherited) {
         let checked = check_new_dead_letter_stream(context, stream, letters).await;
         checked.map_err(DeclarationError::DeadLetters)?;
     }
@@ -94,12 +97,13 @@ pub async fn declare_group(
     Ok((is_new, context.catalogue.change(declare).await?.1))
 }
 
-/// Replaces the groups that the stream's owner declares. Their dead-letter streams may be created later.
+/// Replaces the groups that the stream's owner declares. Their dead-letter streams may be created later. A new group begins at its `offsets`.
 pub async fn declare_groups_of_owner(
     context: &BrokerContext,
     stream: &Stream,
     owner: &str,
     specs: &BTreeMap<String, GroupSpec>,
+    mut offsets: BTreeMap<String, BTreeMap<u32, u64>>,
 ) -> Result<Arc<Catalogue>, DeclarationError> {
     let stream_name = stream.name().as_str();
     let now = context.clock.now().0;
@@ -118,7 +122,8 @@ pub async fn declare_groups_of_owner(
         check_order(name, spec.ordered, existing_order(context, stream, name).await?)?;
     }
     for (name, spec) in &undeclared {
-        create(context, stream, name, spec, BTreeMap::new()).await?;
+        let offsets = offsets.remove(name.as_str()).unwrap_or_default();
+        create(context, stream, name, spec, offsets).await?;
     }
     Ok(context.catalogue.change(declare).await?.1)
 }
@@ -159,13 +164,17 @@ async fn existing_order(
     stream: &Stream,
     name: &SubscriptionName,
 ) -> Result<Option<bool>, RequestError> {
+    let of_responders = || {
+        let message = "the responders of a stream have no settings; use another name";
+        RequestError::new(ErrorCode::GroupKindMismatch, message)
+    };
+    if name.as_str() == RESPONDERS_GROUP && stream.class() == StreamClass::Memory {
+        return Err(of_responders());
+    }
     match presence_of_group(context, stream, name).await? {
         GroupPresence::Exists(GroupKind::Shared) | GroupPresence::BeingCreated => Ok(Some(false)),
         GroupPresence::Exists(GroupKind::Ordered) => Ok(Some(true)),
-        GroupPresence::Exists(GroupKind::Responders) => Err(RequestError::new(
-            ErrorCode::GroupKindMismatch,
-            "the responders of a stream have no settings; use another name",
-        )),
+        GroupPresence::Exists(GroupKind::Responders) => Err(of_responders()),
         GroupPresence::Absent | GroupPresence::NoRoom => Ok(None),
     }
 }

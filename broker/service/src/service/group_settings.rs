@@ -3,13 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_catalogue::{Catalogue, ChangeError, GroupSettings, GroupSpec, SettingsRefusal};
-use felix_wire::{ErrorCode, StreamName, SubscriptionName};
+use felix_wire::{ErrorCode, GroupKind, StreamName, SubscriptionName};
 
 use super::group_names::names_in_use;
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     shards::{catalogue::CatalogueError, streams::Stream},
+    subscriptions::groups::lookup::{GroupPresence, presence_of_group},
 };
 
 /// A member stores its settings before it creates its group. For this long, settings without a group are therefore kept.
@@ -50,7 +51,7 @@ pub async fn admit_member_settings(
             dead_letters: Some(letters.to_string()),
             ..GroupSpec::default()
         };
-        if entry.is_none_or(|entry| entry.spec != spec) {
+        if entry.is_none_or(|entry| entry.spec != spec) && may_join(context, stream, group, given).await? {
             catalogue = store(context, stream, group, &spec).await?;
         }
     }
@@ -58,6 +59,22 @@ pub async fn admit_member_settings(
     check_member(group, &held, given)?;
     held.is_ordered |= given.is_ordered;
     Ok(held)
+}
+
+/// A member of the wrong kind is refused when it joins, and must not have changed the group's settings by then.
+async fn may_join(
+    context: &BrokerContext,
+    stream: &Stream,
+    group: &SubscriptionName,
+    given: &MemberSettings,
+) -> Result<bool, RequestError> {
+    let wanted = if given.is_ordered {
+        GroupKind::Ordered
+    } else {
+        GroupKind::Shared
+    };
+    let presence = presence_of_group(context, stream, group).await?;
+    Ok(!matches!(presence, GroupPresence::Exists(kind) if kind != wanted))
 }
 
 /// Refuses a member that contradicts a declared group. What it leaves out contradicts nothing.

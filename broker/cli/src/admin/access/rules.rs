@@ -28,7 +28,16 @@ fn differs_only_in_rights(one: &Rule, other: &Rule) -> bool {
     has_same_subject(one, other) && one.consumer_groups == other.consumer_groups
 }
 
+/// A right to certain groups replaces that to all groups, because it would otherwise limit nothing.
 pub(super) fn grant(rules: &mut Vec<Rule>, given: &Rule) {
+    if given.consumer_groups.is_some() {
+        for rule in rules.iter_mut() {
+            if has_same_subject(rule, given) && rule.consumer_groups.is_none() {
+                rule.may.retain(|right| *right != Right::Subscribe);
+            }
+        }
+        rules.retain(|rule| !rule.may.is_empty());
+    }
     for right in &given.may {
         match rules.iter_mut().find(|rule| differs_only_in_rights(rule, given)) {
             Some(rule) if rule.may.contains(right) => {}
@@ -220,6 +229,9 @@ mod tests {
         };
         let mut rules = vec![ann(&[Subscribe])];
         assert!(!revoke(&mut rules, &limited(&[Subscribe], &["payers"])));
+
+        grant(&mut rules, &limited(&[Subscribe], &["payers"]));
+        assert_eq!(rules, [limited(&[Subscribe], &["payers"])]);
 
         rules = vec![limited(&[Publish, Subscribe], &["payers", "mailers"])];
         assert!(revoke(&mut rules, &limited(&[Subscribe], &["payers"])));

@@ -29,7 +29,7 @@ impl Coordinator {
     }
 
     /// Felix's own offsets for those that Kafka's clients see, by shard. Those beyond the end of their shard are left out.
-    pub(crate) async fn felix_offsets(
+    pub async fn felix_offsets(
         &self,
         stream: &Stream,
         offsets: &BTreeMap<i32, i64>,

@@ -65,6 +65,9 @@ impl ShareGroup<'_> {
             }
             return Ok(true);
         }
+        if presence.is_some() && !self.client.broker.catalogue().current().is_finalized() {
+            return self.prepare_during_upgrade();
+        }
         let continued = match presence {
             Some(_) => timeout_at(deadline, self.continue_predecessor())
                 .await
@@ -84,6 +87,18 @@ impl ShareGroup<'_> {
                 Ok(false)
             }
         }
+    }
+
+    /// A group cannot be created at offsets yet, so its first fetches create it where its settings say. Without those it would skip jobs.
+    fn prepare_during_upgrade(&self) -> Result<bool, Refusal> {
+        if settings::read(&self.client.context, self.name.as_str()).has_start() {
+            return Ok(true);
+        }
+        let message = format!(
+            "the share group {} can go on at the offsets of its consumer group only once the upgrade is finalized; finish that, or set share.auto.offset.reset",
+            self.name
+        );
+        Err(Refusal::new(ErrorCode::InvalidRequest, message))
     }
 
     /// Whether a consumer group with this id reads the topic, or has read it. That of another namespace does not count.

@@ -128,7 +128,7 @@ async fn alter(
         check_dead_letter_topic(client, &topic).await?;
     }
     try_catch_up(client).await;
-    let changes = failure_changes(api, resource);
+    let changes = failure_changes(resource);
     let streams = &affected_streams(client, group.as_str(), &changes);
     let stored = StoredChanges { changes, streams };
     change_share_settings(&client.broker, &group, &stored, validate_only, decide)
@@ -142,13 +142,9 @@ async fn alter(
     Ok(())
 }
 
-fn failure_changes(api: ApiKey, resource: &AlteredResource) -> GroupChanges {
-    let (mut max_attempts, mut dead_letters) = settings::failure_changes(&resource.changes);
-    // This request replaces all settings.
-    if api == ApiKey::AlterConfigs {
-        max_attempts.get_or_insert(None);
-        dead_letters.get_or_insert(None);
-    }
+/// AlterConfigs replaces all of Kafka's settings, but leaves a stream's own alone unless it names them.
+fn failure_changes(resource: &AlteredResource) -> GroupChanges {
+    let (max_attempts, dead_letters) = settings::failure_changes(&resource.changes);
     GroupChanges {
         max_attempts,
         dead_letters,

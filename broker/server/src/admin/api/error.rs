@@ -225,7 +225,9 @@ impl From<ChangeError> for ApiError {
                     SettingsRefusal::Owned { .. } => "OwnedByAnother",
                     SettingsRefusal::Order { .. } => "Immutable",
                     SettingsRefusal::Differs { .. } => "Exists",
-                    SettingsRefusal::WouldDrop { .. } => "Invalid",
+                    SettingsRefusal::WouldDrop { .. } | SettingsRefusal::WouldEndDeadLetters { .. } => {
+                        "Invalid"
+                    }
                     SettingsRefusal::TooMany(..) => ErrorCode::TooManyGroups.name(),
                 };
                 conflict(code, ErrorKind::DoNotRetry)

@@ -124,8 +124,47 @@ pub(super) async fn create(
     Path((stream, name)): Path<(String, String)>,
     JsonBody(mut body): JsonBody<GroupBody>,
 ) -> Result<Json<DeclaredGroup>, ApiError> {
-    let offsets = std::mem::take(&mut body.offsets);
+    let mut offsets = std::mem::take(&mut body.offsets);
+    if offsets.is_empty() && body.start.is_none() {
+        let mut committed = committed_offsets(&api, &stream, [&name]).await?;
+        offsets = committed.remove(&name).unwrap_or_default();
+    }
     declare(&api, &stream, &name, body, Declaration::Create(offsets)).await
+}
+
+/// Where Kafka's consumer groups with these names stand. A group that is declared under such a name is their successor, and goes on there.
+async fn committed_offsets(
+    api: &Api,
+    stream: &str,
+    names: impl IntoIterator<Item = &String>,
+) -> Result<BTreeMap<String, BTreeMap<u32, u64>>, ApiError> {
+    let catalogue = api.broker.catalogue().current();
+    let is_new = |name: &&String| !catalogue.is_group_declared(stream, name);
+    let names = Vec::from_iter(names.into_iter().filter(is_new).cloned());
+    let Some(stream) = api.live_stream(stream).ok().filter(|_| !names.is_empty()) else {
+        return Ok(BTreeMap::new());
+    };
+    let mut found = BTreeMap::new();
+    for group in api.coordinator.groups(&stream).await? {
+        let id = group
+            .name
+            .strip_prefix(KAFKA_GROUP_PREFIX)
+            .unwrap_or_default()
+            .to_owned();
+        if names.contains(&id) {
+            let committed = group
+                .shards
+                .iter()
+                .map(|shard| (shard.shard as i32, shard.position.cast_signed()));
+            found.insert(
+                id,
+                api.coordinator
+                    .felix_offsets(&stream, &committed.collect())
+                    .await?,
+            );
+        }
+    }
+    Ok(found)
 }
 
 pub(super) async fn update(
@@ -174,7 +213,12 @@ pub(super) async fn put_of_owner(
 ) -> Result<Json<OneStream>, ApiError> {
     let stream = api.live_stream(&name)?;
     let specs = parse_specs(&api.broker, body.groups)?;
-    let catalogue = declare_groups_of_owner(&api.broker, &stream, &body.owner, &specs).await?;
+    let from_earliest = specs
+        .iter()
+        .filter(|(_, spec)| spec.start == GroupStart::Earliest);
+    let names = Vec::from_iter(from_earliest.map(|(name, _)| name));
+    let offsets = committed_offsets(&api, &name, names).await?;
+    let catalogue = declare_groups_of_owner(&api.broker, &stream, &body.owner, &specs, offsets).await?;
     let response = streams::response(&api.broker, &catalogue, &name).await;
     response.map(Json).ok_or_else(ApiError::no_such_stream)
 }
