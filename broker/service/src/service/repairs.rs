@@ -94,8 +94,7 @@ async fn make_dead_letter(context: &BrokerContext, job: &ShardJob, reason: &str)
     let catalogue = context.catalogue.current();
     let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
     let Some(target) = settings.dead_letters else {
-        let message =
-            "the group has no dead-letter stream; give it one with `felix groups update`, or skip the job";
+        let message = "the group has no dead-letter stream; give it one with `felix groups update --dead-letters STREAM`, or skip the job";
         return Ok(Err(message.to_owned()));
     };
     let reject = Reject {

@@ -203,7 +203,7 @@ async fn fill(
             let single = reader.read(context, &letter.job).await?;
             let pushed = push_letter(builder, &letter, &only_record(&single)?);
             pushed
-                .map_err(|error| Failure::Other(format!("{error}; raise {limit} of the dead-letter stream")))
+                .map_err(|error| Failure::Other(format!("{error} in the dead-letter stream; raise {limit}")))
         };
         match pushed.await {
             Ok(_) => added.push(letter),

@@ -45,7 +45,9 @@ impl FirstJobs {
                 job.offset
             }
         };
-        job.behind_offset = (first < job.offset).then_some(first);
+        // A redriven job waits behind the later job of its key that the member is retrying.
+        let is_tried = order == JobOrder::ByKey && job.state == JobState::Retrying;
+        job.behind_offset = (first < job.offset && !is_tried).then_some(first);
         if job.behind_offset.is_some() || job.behind_shard.is_some() {
             job.attempts -= u32::from(job.state == JobState::Running);
             job.state = JobState::Behind;
