@@ -1,10 +1,10 @@
-"""The fixture `felix_broker`. pytest finds it through the package's entry point."""
+"""The fixtures `felix_broker` and `felix_cluster`. pytest finds them through the package's entry point."""
 
 from collections.abc import Iterator
 
 import pytest
 
-from .testing import Broker
+from .testing import Broker, Cluster
 
 
 @pytest.fixture
@@ -14,3 +14,12 @@ def felix_broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
         yield broker
     # pytest shows this only if the test has failed.
     print(broker.log_file.read_text(errors="replace"))
+
+
+@pytest.fixture
+def felix_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """The same with three brokers, for quorum streams. It also needs `openssl`."""
+    with Cluster(tmp_path_factory.mktemp("felix")) as cluster:
+        yield cluster
+    for broker in cluster.brokers:
+        print(broker.log_file.read_text(errors="replace"))

@@ -1,4 +1,4 @@
-"""A broker process for tests. With pytest, the fixture `felix_broker` gives each test its own."""
+"""Broker processes for tests. With pytest, the fixtures `felix_broker` and `felix_cluster` give each test its own."""
 
 import json
 import os
@@ -14,8 +14,9 @@ from . import aio
 from ._admin import Admin
 from ._client import Client
 from ._errors import FinalError
+from ._test_cluster import call_admin_api, free_ports, make_credentials
 
-__all__ = ["Broker"]
+__all__ = ["Broker", "Cluster"]
 
 _START_TIMEOUT = 60.0
 _POLL_INTERVAL = 0.01
@@ -61,54 +62,15 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_close_inherited_pipes)
 
 
-class Broker:
-    """A broker on loopback, with ports that the system chooses. `with` starts it, and kills it at the end.
+class _Target:
+    """What the program under test connects to."""
 
-    It is also killed when this process ends, even by a signal.
-    """
-
-    def __init__(self, folder: str | PathLike[str], *, program: str | PathLike[str] = "felix-broker", flags: Iterable[str] = ()):
-        """Takes a folder for its data and its log, the program or its name on the `PATH`, and further flags for it."""
-        self.folder = Path(folder).absolute()
-        self.ca_file = self.folder / "felix-data/tls/ca.crt"
-        self.admin_token_file = self.folder / "felix-data/admin/token"
-        self.log_file = self.folder / "broker.log"
-        self.address = self.admin_address = "127.0.0.1:0"
-        self._program, self._flags = os.fspath(program), list(flags)
-        self._process: subprocess.Popen[bytes] | None = None
-        self._watchdog: _Watchdog | None = None
-
-    def start(self) -> None:
-        """Starts it, and waits until it serves. After `kill`, it has the same addresses and data as before."""
-        if self._process is not None:
-            raise FinalError("the broker runs already; call kill() first")
-        program = shutil.which(self._program)
-        if program is None:
-            raise FinalError(f"the program {self._program} was not found; install it, and add its folder to the PATH")
-        command = [os.path.abspath(program), f"--quic-bind={self.address}", f"--admin-bind={self.admin_address}"]
-        command += ["--metrics-bind=127.0.0.1:0", "--log-format=json", *self._flags]
-        # The broker would take the variables of the program under test for its own settings. One lane is enough for a test.
-        environment = {name: value for name, value in os.environ.items() if "FELIX_" not in name} | {"FELIX_LANES": "1"}
-        self.folder.mkdir(parents=True, exist_ok=True)
-        with self.log_file.open("wb") as log:
-            self._process = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
-        try:
-            self._watchdog = _Watchdog(self._process.pid)
-            self.address, self.admin_address = self._wait_for_addresses(self._process)
-        except BaseException:
-            self.kill()
-            raise
-
-    def kill(self) -> None:
-        """Ends the process at once, as a crash would."""
-        if self._process is not None:
-            self._process.kill()
-            # The wait frees the broker's process id, which the watchdog must then no longer use.
-            if self._watchdog is not None:
-                self._watchdog.cancel()
-                self._watchdog = None
-            self._process.wait()
-            self._process = None
+    address: str
+    admin_address: str
+    kafka_address: str
+    """For `bootstrap.servers` of Kafka's clients. They connect without TLS, and may create topics."""
+    ca_file: Path
+    admin_token_file: Path
 
     def client(self, **options: Any) -> Client:
         """A new connection. The options are those of `felix.Client`."""
@@ -126,6 +88,58 @@ class Broker:
         """The same for asyncio."""
         return aio.Admin(self.admin_address, ca_file=self.ca_file, token_file=self.admin_token_file, **options)
 
+
+class Broker(_Target):
+    """A broker on loopback, with ports that the system chooses. `with` starts it, and kills it at the end.
+
+    It is also killed when this process ends, even by a signal.
+    """
+
+    def __init__(self, folder: str | PathLike[str], *, program: str | PathLike[str] = "felix-broker", flags: Iterable[str] = ()):
+        """Takes a folder for its data and its log, the program or its name on the `PATH`, and further flags for it."""
+        self.folder = Path(folder).absolute()
+        self.ca_file = self.folder / "felix-data/tls/ca.crt"
+        self.admin_token_file = self.folder / "felix-data/admin/token"
+        self.log_file = self.folder / "broker.log"
+        self.address = self.admin_address = self.kafka_address = "127.0.0.1:0"
+        self._program, self._flags = os.fspath(program), list(flags)
+        self._process: subprocess.Popen[bytes] | None = None
+        self._watchdog: _Watchdog | None = None
+
+    def start(self) -> None:
+        """Starts it, and waits until it serves. After `kill`, it has the same addresses and data as before."""
+        if self._process is not None:
+            raise FinalError("the broker runs already; call kill() first")
+        program = shutil.which(self._program)
+        if program is None:
+            raise FinalError(f"the program {self._program} was not found; install it, and add its folder to the PATH")
+        command = [os.path.abspath(program), f"--quic-bind={self.address}", f"--admin-bind={self.admin_address}"]
+        if not any(flag.startswith("--kafka-") for flag in self._flags):
+            command += [f"--kafka-bind={self.kafka_address}", "--kafka-plaintext", "--kafka-manage-topics"]
+        command += ["--metrics-bind=127.0.0.1:0", "--log-format=json", *self._flags]
+        # The broker would take the variables of the program under test for its own settings. One lane is enough for a test.
+        environment = {name: value for name, value in os.environ.items() if "FELIX_" not in name} | {"FELIX_LANES": "1"}
+        self.folder.mkdir(parents=True, exist_ok=True)
+        with self.log_file.open("wb") as log:
+            self._process = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        try:
+            self._watchdog = _Watchdog(self._process.pid)
+            self.address, self.admin_address, self.kafka_address = self._wait_for_addresses(self._process)
+        except BaseException:
+            self.kill()
+            raise
+
+    def kill(self) -> None:
+        """Ends the process at once, as a crash would."""
+        if self._process is not None:
+            self._process.kill()
+            # The wait frees the broker's process id, which the watchdog must then no longer use.
+            if self._watchdog is not None:
+                self._watchdog.cancel()
+                self._watchdog = None
+            self._process.wait()
+            self._process = None
+
     def __enter__(self) -> "Broker":
         self.start()
         return self
@@ -133,13 +147,72 @@ class Broker:
     def __exit__(self, *_: object) -> None:
         self.kill()
 
-    def _wait_for_addresses(self, process: subprocess.Popen[bytes]) -> tuple[str, str]:
+    def _wait_for_addresses(self, process: subprocess.Popen[bytes]) -> tuple[str, str, str]:
         deadline = time.monotonic() + _START_TIMEOUT
         while process.poll() is None and time.monotonic() < deadline:
             # The last line may be incomplete.
             for line in self.log_file.read_bytes().split(b"\n")[:-1]:
                 if b'"the broker serves"' in line:
                     fields = json.loads(line)["fields"]
-                    return fields["quic"], fields["admin"]
+                    return fields["quic"], fields["admin"], fields.get("kafka", self.kafka_address)
             time.sleep(_POLL_INTERVAL)
         raise FinalError(f"the broker has not started; its log says:\n{self.log_file.read_text(errors='replace')}")
+
+
+class Cluster(_Target):
+    """Three brokers on loopback, for quorum streams and failovers. `with` starts them, and kills them at the end.
+
+    It needs the program `openssl`, which makes their certificate.
+    """
+
+    def __init__(self, folder: str | PathLike[str], *, program: str | PathLike[str] = "felix-broker", flags: Iterable[str] = ()):
+        """Takes the same as `Broker`."""
+        self.folder = Path(folder).absolute()
+        self.ca_file, self.admin_token_file = self.folder / "tls.crt", self.folder / "token"
+        key = self.folder / "tls.key"
+        peers = [f"127.0.0.1:{port}" for port in free_ports(3)]
+        shared = ["--cluster-id=test", f"--join={','.join(peers)}", f"--admin-token-file={self.admin_token_file}"]
+        shared += [f"--tls-cert={self.ca_file}", f"--tls-key={key}", f"--peer-cert={self.ca_file}", f"--peer-key={key}"]
+        shared += [f"--peer-ca={self.ca_file}", *flags]
+        self.brokers: list[Broker] = []
+        """Each has its own `kill` and `start`."""
+        for number, peer in enumerate(peers):
+            name = f"broker-{number}"
+            broker = Broker(self.folder / name, program=program, flags=[f"--broker-name={name}", f"--peer-bind={peer}", *shared])
+            broker.ca_file, broker.admin_token_file = self.ca_file, self.admin_token_file
+            self.brokers.append(broker)
+
+    def __enter__(self) -> "Cluster":
+        make_credentials(self.ca_file, self.folder / "tls.key", self.admin_token_file)
+        try:
+            for broker in self.brokers:
+                broker.start()
+            self.address = ",".join(broker.address for broker in self.brokers)
+            self.admin_address = ",".join(broker.admin_address for broker in self.brokers)
+            self.kafka_address = ",".join(broker.kafka_address for broker in self.brokers)
+            self._bootstrap()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for broker in self.brokers:
+            broker.kill()
+
+    def _bootstrap(self) -> None:
+        def call(broker: Broker, method: str, path: str) -> dict[str, Any]:
+            return call_admin_api(broker.admin_address, self.ca_file, self.admin_token_file, method, path)
+
+        def is_ready(broker: Broker) -> bool:
+            view = call(broker, "GET", "cluster")
+            voters = [peer for peer in view.get("brokers", []) if peer["up"] and peer["voter"]]
+            return view.get("state") == "serving" and len(voters) == len(self.brokers)
+
+        deadline = time.monotonic() + _START_TIMEOUT
+        while not all(map(is_ready, self.brokers)):
+            if time.monotonic() > deadline:
+                raise FinalError(f"the cluster has not started; the brokers' logs are in {self.folder}")
+            # It fails while a peer is not found yet, and has no effect once the cluster exists.
+            call(self.brokers[0], "POST", "cluster/found")
+            time.sleep(_POLL_INTERVAL)
