@@ -22,6 +22,8 @@ from pydantic import BaseModel
 
 log = logging.getLogger("billing")
 
+PUBLISH_TIMEOUT = 1.5
+
 
 class Order(BaseModel):
     table: int
@@ -65,11 +67,14 @@ app = FastAPI(lifespan=lifespan)
 async def take_order(order: Order, request: Request) -> felix.Receipt:
     orders: felix.aio.Publisher = request.app.state.orders
     if not request.app.state.client.state().is_connected:
-        raise HTTPException(503, "no broker is reachable")  # `publish` would wait for one
+        raise HTTPException(503, "no broker is reachable, so the order is not taken")
     try:
-        return await orders.publish(order.model_dump_json(), key=str(order.table))
+        # The client needs some seconds to notice a crash, and `publish` would then wait for a minute.
+        return await asyncio.wait_for(orders.publish(order.model_dump_json(), key=str(order.table)), PUBLISH_TIMEOUT)
     except felix.RetryError as error:
-        raise HTTPException(503, str(error)) from error
+        raise HTTPException(503, f"the order is not taken: {error}") from error
+    except (asyncio.TimeoutError, felix.UnknownOutcomeError) as error:
+        raise HTTPException(503, "the broker has not confirmed the order, but may still take it") from error
 
 
 @app.get("/health")

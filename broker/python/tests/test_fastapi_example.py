@@ -1,6 +1,8 @@
 """The web service in `examples` runs as its first lines say."""
 
 import json
+import os
+import signal
 from contextlib import closing
 from http.client import HTTPConnection
 
@@ -45,3 +47,14 @@ def test_the_health_check_follows_the_broker(broker: Broker) -> None:
         assert status("POST", "/orders", '{"table": 4, "item": "tea"}') == 503
         broker.start()
         until(lambda: status("GET", "/health") == 200)
+
+
+def test_an_order_gets_503_while_the_broker_is_silent(broker: Broker) -> None:
+    broker.put_stream("invoices", {"class": "durable"})
+    with serving("fastapi_service", broker) as port, closing(HTTPConnection("127.0.0.1", port)) as web:
+        os.kill(broker.pid, signal.SIGSTOP)
+        web.request("POST", "/orders", '{"table": 4, "item": "tea"}', {"Content-Type": "application/json"})
+        response = web.getresponse()
+        os.kill(broker.pid, signal.SIGCONT)
+        # Only the service's own timeout gives this answer before the client has noticed anything.
+        assert (response.status, "may still take it" in json.load(response)["detail"]) == (503, True)
