@@ -4,7 +4,8 @@
 drivers=$root/tests/kafka/drivers
 
 # pom.xml, go/go.mod and dev/check/python.d/requirements.txt have the versions of the other clients.
-kafkajs_version=2.2.4
+# npm installs the first release of @platformatic/kafka on Node.js 20, and the second from 22 on.
+node_packages=(kafkajs@2.2.4 platformatic-1@npm:@platformatic/kafka@1.35.0 platformatic-2@npm:@platformatic/kafka@2.20.0)
 
 get_jars() { # folder
   local profile
@@ -15,7 +16,7 @@ get_jars() { # folder
   rm -r "$1/repository"
 }
 
-get_kafkajs() { npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$1" "kafkajs@$kafkajs_version"; }
+get_node_packages() { npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$1" "${node_packages[@]}"; }
 
 build_go_driver() { # folder
   export CGO_ENABLED=0 GOFLAGS='-mod=readonly -trimpath -buildvcs=false'
@@ -33,9 +34,11 @@ get_other_clients() {
   need_packages "testing Kafka's clients" "${packages[@]}"
   KAFKA_JARS=$kept/jars-$(content_hash "$drivers/pom.xml")
   KAFKA_GO=$kept/go-$({ content_hash "$drivers/go"; content_hash "$drivers/pinned"; go env GOVERSION GOARCH; } | sha256sum | cut -c1-16)
-  local kafkajs=$kept/kafkajs-$kafkajs_version
+  local for_node
+  for_node=$kept/node-$(sha256sum <<<"${node_packages[*]}" | cut -c1-16)
+  KAFKA_NODE=$("$root/dev/tools" node)/bin/node
   [ -d "$KAFKA_JARS" ] || step "get the clients and tools for Java" cached "$KAFKA_JARS" get_jars
-  [ -d "$kafkajs" ] || step "get kafkajs" cached "$kafkajs" get_kafkajs
+  [ -d "$for_node" ] || step "get the clients for Node.js" cached "$for_node" get_node_packages
   [ -d "$KAFKA_GO" ] || step "build the clients for Go" cached "$KAFKA_GO" build_go_driver
-  export KAFKA_JARS KAFKA_GO NODE_PATH=$kafkajs/node_modules
+  export KAFKA_JARS KAFKA_GO KAFKA_NODE NODE_PATH=$for_node/node_modules
 }

@@ -15,6 +15,7 @@ etcd_build=3.4.16
 coredns_build=1.8.4
 helm_build=4.2.0
 prometheus_build=2.34.0
+node_build=22.22.3
 seaweedfs_build=4.18
 
 # conda-forge's builds for dev/check/book.

@@ -32,6 +32,8 @@ from processes import Command, started
 DRIVERS = Path(__file__).with_name("drivers")
 # Each of the three brokers leads some.
 SHARDS = 4
+# The releases of @platformatic/kafka that npm installs on Node.js 20 and 22.
+PLATFORMATIC = ("platformatic-1", "platformatic-2")
 PADDED_BYTES = 500
 
 
@@ -62,6 +64,10 @@ def java(profile: str = "java-4") -> Command:
     # These programs end before an optimising compiler would pay.
     flags = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
     return ["java", *flags, "-cp", f"{os.environ['KAFKA_JARS']}/{profile}/*"]
+
+
+def platformatic(client: str) -> Command:
+    return [os.environ["KAFKA_NODE"] if client == PLATFORMATIC[1] else "node", DRIVERS / "platformatic.js"]
 
 
 def librdkafka_settings(brokers: Brokers) -> dict[str, Any]:
@@ -125,6 +131,8 @@ class Driver:
             program = [*java(self.client), DRIVERS / "Driver.java"]
         elif self.client in ("franz-go", "sarama", "kafka-go"):
             program = [Path(os.environ["KAFKA_GO"], "driver")]
+        elif self.client in PLATFORMATIC:
+            program = platformatic(self.client)
         elif self.client == "kafkajs":
             program = ["node", DRIVERS / "driver.js"]
         else:

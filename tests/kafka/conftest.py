@@ -7,6 +7,7 @@ import pytest
 
 from brokers import Brokers, running
 from clients import SHARDS, felix_program
+from tokens import service_account_token
 
 numbers = itertools.count(1)
 
@@ -15,6 +16,15 @@ numbers = itertools.count(1)
 def shared_brokers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Brokers]:
     with running(felix_program("felix-broker"), tmp_path_factory.mktemp("brokers"), flags=["--kafka-manage-topics"]) as brokers:
         yield brokers
+
+
+@pytest.fixture(scope="module")
+def closed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Brokers, str]]:
+    """Brokers that check tokens, and one of the ServiceAccount shop/checkout."""
+    token, kubernetes = service_account_token("shop", "checkout")
+    with running(felix_program("felix-broker"), tmp_path_factory.mktemp("closed")) as brokers:
+        brokers.call("PUT", "authentication", {"spec": {"type": "token", "kubernetes": kubernetes}})
+        yield brokers, token
 
 
 @pytest.fixture

@@ -1,6 +1,5 @@
 """Each client produces, shares a topic between two members, commits and resumes: with TLS alone, and with a token."""
 
-from collections.abc import Iterator
 from operator import itemgetter
 from pathlib import Path
 
@@ -8,12 +7,11 @@ import pytest
 from confluent_kafka import ConsumerGroupState, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 
-from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
-from clients import SHARDS, Driver, Member, felix_program, librdkafka_settings, tail
-from tokens import service_account_token
+from brokers import DEADLINE_SECONDS, Brokers, wait_for
+from clients import PLATFORMATIC, SHARDS, Driver, Member, librdkafka_settings, tail
 
 QUICK = ["librdkafka", "aiokafka"]
-OTHERS = ["kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafka-go", "kafkajs"]
+OTHERS = ["kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafka-go", "kafkajs", *PLATFORMATIC]
 FIRST, SECOND = range(500), range(500, 1000)
 # The first group creates the stream of the groups, whose leader may still change. librdkafka's admin client does not retry these.
 NO_COORDINATOR_YET = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
@@ -47,15 +45,6 @@ def test_a_token_gives_access(client: str, closed: tuple[Brokers, str], tmp_path
     with driver.member(tmp_path / "member") as member:
         expect_records(driver, FIRST, member)
         wait_for("the commits", lambda: has_no_lag(driver))
-
-
-@pytest.fixture(scope="module")
-def closed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Brokers, str]]:
-    """Brokers that check tokens, and one of the ServiceAccount shop/checkout."""
-    token, kubernetes = service_account_token("shop", "checkout")
-    with running(felix_program("felix-broker"), tmp_path_factory.mktemp("closed")) as brokers:
-        brokers.call("PUT", "authentication", {"spec": {"type": "token", "kubernetes": kubernetes}})
-        yield brokers, token
 
 
 def wait_for_two_members(driver: Driver, *members: Member) -> None:

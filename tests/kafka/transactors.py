@@ -9,7 +9,7 @@ transactional id and its group are named like the topic. It answers each line of
 - `offset NUMBER` adds the group's offset in partition 0 to the transaction.
 
 With the variable KAFKA_IMPATIENT, Java, librdkafka and kafkajs give up on a record within seconds.
-KAFKA_TRANSACTION_TIMEOUT_MS sets that timeout in Java and in the clients for Python.
+KAFKA_TRANSACTION_TIMEOUT_MS sets that timeout in Java and in the clients for Python. With KAFKA_TOKEN, they log in with SASL.
 """
 
 import os
@@ -26,7 +26,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from brokers import DEADLINE_SECONDS
-from clients import DRIVERS, java
+from clients import DRIVERS, PLATFORMATIC, java, platformatic
 from processes import Command
 
 # kafka-go has no transactional producer.
@@ -87,6 +87,8 @@ def program_of(client: str) -> Command:
         return [*java(client), DRIVERS / "Transactor.java"]
     if client in ("franz-go", "sarama"):
         return [Path(os.environ["KAFKA_GO"], "driver"), "transactor"]
+    if client in PLATFORMATIC:
+        return [*platformatic(client), "transactor"]
     if client == "kafkajs":
         return ["node", DRIVERS / "transactor.js"]
     return [sys.executable, DRIVERS / "transactor.py"]

@@ -24,6 +24,12 @@ public class Transactor {
             settings.put("ssl.truststore.type", "PEM");
             settings.put("ssl.truststore.location", ca);
         }
+        if (System.getenv("KAFKA_TOKEN") != null) {
+            settings.put("security.protocol", "SASL_SSL");
+            settings.put("sasl.mechanism", "PLAIN");
+            settings.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"token\" password=\""
+                + System.getenv("KAFKA_TOKEN") + "\";");
+        }
         if (System.getenv("KAFKA_IMPATIENT") != null) {
             settings.put("request.timeout.ms", "7000");
             settings.put("delivery.timeout.ms", "8000");

@@ -8,6 +8,7 @@ const [, bootstrap, ca, topic] = process.argv.slice(2)
 const kafka = new Kafka({
   brokers: bootstrap.split(','),
   ssl: ca ? { ca: readFileSync(ca) } : undefined,
+  sasl: process.env.KAFKA_TOKEN ? { mechanism: 'plain', username: 'token', password: process.env.KAFKA_TOKEN } : undefined,
   // It would log to standard output.
   logCreator: () => ({ log }) => console.error(JSON.stringify(log)),
 })

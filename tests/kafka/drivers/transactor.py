@@ -11,6 +11,7 @@ from typing import Any
 client, bootstrap, ca, topic = sys.argv[1:]
 # The default is that of all three clients.
 timeout_ms = int(os.environ.get("KAFKA_TRANSACTION_TIMEOUT_MS", "60000"))
+token = os.environ.get("KAFKA_TOKEN")
 
 Calls = dict[str, Callable[..., object]]
 
@@ -21,6 +22,8 @@ def librdkafka() -> Calls:
     settings: dict[str, Any] = {"bootstrap.servers": bootstrap}
     if ca:
         settings |= {"security.protocol": "SSL", "ssl.ca.location": ca}
+    if token:
+        settings |= {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", "sasl.username": "token", "sasl.password": token}
     group = Consumer(settings | {"group.id": topic}).consumer_group_metadata()
     if "KAFKA_IMPATIENT" in os.environ:
         settings["delivery.timeout.ms"] = 8000
@@ -47,6 +50,9 @@ def librdkafka() -> Calls:
 def keywords() -> dict[str, object]:
     """aiokafka and kafka-python name their settings alike."""
     tls = {"security_protocol": "SSL", "ssl_context": ssl.create_default_context(cafile=ca)} if ca else {}
+    if token:
+        tls |= {"security_protocol": "SASL_SSL", "sasl_mechanism": "PLAIN"}
+        tls |= {"sasl_plain_username": "token", "sasl_plain_password": token}
     return {"bootstrap_servers": bootstrap.split(","), "transactional_id": topic, "transaction_timeout_ms": timeout_ms, **tls}
 
 

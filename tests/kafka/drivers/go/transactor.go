@@ -19,7 +19,7 @@ import (
 type calls map[string]func(argument string) error
 
 func runTransactor(arguments []string) {
-	to := target{brokers: strings.Split(arguments[1], ","), tls: trusting(arguments[2]), topic: arguments[3]}
+	to := target{brokers: strings.Split(arguments[1], ","), tls: trusting(arguments[2]), topic: arguments[3], token: os.Getenv("KAFKA_TOKEN")}
 	producer := map[string]func() calls{"franz-go": franzGo(to).transactor, "sarama": saramaClient(to).transactor}[arguments[0]]()
 	producer["queue"] = producer["send"]
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {

@@ -1,0 +1,72 @@
+"""Aborts end at once, with batches in flight and with a login, and no aborted record commits.
+
+ABORTS sets their number, and `--capture=no` shows a row of the table in docs/internals/kafka.md for each client.
+"""
+
+import os
+import time
+import uuid
+
+import pytest
+
+from brokers import Brokers, wait_for
+from clients import PLATFORMATIC, SHARDS, tail
+from transactors import PRODUCERS, librdkafka_and, transactor
+
+ABORTS = int(os.environ.get("ABORTS", "50"))
+# A hang lasts until the transaction's timeout of a minute.
+HANG_SECONDS = 30
+RULE = {"serviceAccount": "shop/checkout", "may": ["publish", "subscribe"]}
+
+
+def abort_often(client: str, brokers: Brokers, topic: str, token: str = "") -> None:
+    longest, committed = 0.0, []
+    with transactor(client, brokers.bootstrap(), topic, brokers.ca) as producer:
+        for number in range(1, ABORTS + 1):
+            producer.do("begin", f"queue {-number}")
+            # The abort meets the batch before, while and after it is sent.
+            time.sleep(number % 12 / 1000)
+            begun = time.monotonic()
+            assert producer.attempt("abort", seconds=HANG_SECONDS) is None
+            longest = max(longest, time.monotonic() - begun)
+            if number % 5 == 0:
+                producer.do("begin", f"send {number}", "commit")
+                committed.append(number)
+
+    def values() -> list[int]:
+        return sorted(int(record["value"]) for record in tail(brokers, topic, token))
+
+    wait_for("the committed records", lambda: set(committed) <= set(values()))
+    assert values() == committed
+    print(f"\n| {client} | {'SASL' if token else 'none'} | {ABORTS} aborts | longest {longest:.2f} s |")
+
+
+@pytest.mark.parametrize("client", librdkafka_and(*PRODUCERS, *PLATFORMATIC))
+def test_aborts_without_a_login(client: str, brokers: Brokers, topic: str) -> None:
+    abort_often(client, brokers, topic)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("client", [*PRODUCERS, *PLATFORMATIC])
+def test_aborts_with_a_login(client: str, closed: tuple[Brokers, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    (brokers, token), topic = closed, f"aborts-{uuid.uuid4()}"
+    brokers.create_stream(topic, {"class": "quorum", "shards": SHARDS, "partitioner": "kafka", "access": [RULE]})
+    monkeypatch.setenv("KAFKA_TOKEN", token)
+    abort_often(client, brokers, topic, token)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("client", ["java-3", "java-4"])
+def test_java_goes_on_after_a_timeout_also_with_a_login(
+    client: str, closed: tuple[Brokers, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (brokers, token), topic = closed, f"timeout-{uuid.uuid4()}"
+    brokers.create_stream(topic, {"class": "quorum", "access": [RULE]})
+    monkeypatch.setenv("KAFKA_TOKEN", token)
+    monkeypatch.setenv("KAFKA_TRANSACTION_TIMEOUT_MS", "8000")
+    with transactor(client, brokers.bootstrap(), topic, brokers.ca) as producer:
+        producer.do("begin", "send 1")
+        wait_for("the timeout", lambda: all(each["id"] != topic for each in brokers.call("GET", "transactions")["transactions"]))
+        assert producer.attempt("send 2")
+        producer.do("abort", "begin", "send 3", "commit")
+    assert [record["value"] for record in wait_for("the commit", lambda: tail(brokers, topic, token))] == ["3"]
