@@ -13,6 +13,7 @@ mod groups;
 mod health;
 mod ids;
 mod keys;
+mod logs;
 mod named;
 mod publish;
 mod requests;
@@ -32,6 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         Some("health") => health::main(),
         Some("ids") => ids::main(),
         Some("keys") => keys::main(),
+        Some("logs") => logs::main(),
         Some("named") => named::main(),
         Some("publish") => publish::main(),
         Some("requests") => requests::main(),
