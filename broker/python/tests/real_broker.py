@@ -14,6 +14,8 @@ from pathlib import Path
 
 import felix.testing
 
+FELIX = Path(os.environ["BROKER_PROGRAM"]).with_name("felix")
+
 
 def until(has_happened: Callable[[], object]) -> None:
     """Waits for an event. The deadline of each test ends the wait."""
@@ -71,6 +73,10 @@ class Broker(felix.testing.Broker):
     def put_stream(self, name: str, spec: dict[str, object]) -> None:
         """Creates or changes a memory stream, unless the spec names a class."""
         self.put(f"streams/{name}", {"owner": "tests", "spec": {"class": "memory"} | spec})
+
+    def ask_for_password(self, user: str, password: str, rules: list[dict[str, object]]) -> None:
+        hashed = subprocess.check_output([FELIX, "hash-password"], input=password, text=True).strip()
+        self.put("authentication", {"spec": {"type": "token", "users": [{"name": user, "passwordHash": hashed}], "access": rules}})
 
     def run(self, program: str, head: str | None = None) -> str:
         """Runs a program in a process of its own, which must end cleanly. Returns what it has printed.

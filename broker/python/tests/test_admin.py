@@ -292,3 +292,8 @@ def test_the_unfinished_jobs_of_a_group_are_searched(broker: Broker, client: fel
             assert first.jobs[0].holder.address
     with pytest.raises(ValueError, match="limit: must be between 1 and 1000"):
         admin.jobs("orders", "billing", limit=0)
+
+
+def test_a_body_with_too_many_values_is_refused_unparsed(broker: Broker) -> None:
+    with pytest.raises(AssertionError, match="has too many values"):
+        broker.put("authentication", {"spec": {"type": "audit", "access": [{}] * 290_000}})

@@ -1,22 +1,17 @@
 """Felix's clients and `felix` log in with a user's password."""
 
-import os
 import subprocess
-from pathlib import Path
 
 import felix
 import pytest
 
-from real_broker import Broker
+from real_broker import FELIX, Broker
 
 PASSWORD = "correct horse: battery"
-PROGRAM = Path(os.environ["BROKER_PROGRAM"]).with_name("felix")
 
 
 def set_password(broker: Broker, password: str) -> None:
-    hashed = subprocess.check_output([PROGRAM, "hash-password"], input=password, text=True).strip()
-    users, rules = [{"name": "shop", "passwordHash": hashed}], [{"user": "password:shop", "may": ["publish"]}]
-    broker.put("authentication", {"spec": {"type": "token", "users": users, "access": rules}})
+    broker.ask_for_password("shop", password, [{"user": "password:shop", "may": ["publish"]}])
 
 
 def test_a_password_gives_the_rights_of_its_user_until_it_changes(broker: Broker) -> None:
@@ -40,4 +35,4 @@ def test_the_command_reads_it_from_a_file(broker: Broker) -> None:
     set_password(broker, PASSWORD)
     (broker.folder / "password").write_text(f"\ufeff{PASSWORD}\r\n", encoding="utf-8")
     login = ["--address", broker.address, "--username", "shop", "--password-file", "password"]
-    subprocess.run([str(PROGRAM), "publish", "orders", "x", *login], cwd=broker.folder, check=True)
+    subprocess.run([str(FELIX), "publish", "orders", "x", *login], cwd=broker.folder, check=True)

@@ -62,3 +62,16 @@ fn the_lag_of_a_busy_member_has_only_the_due_jobs() {
         .unwrap();
     assert_eq!(count(&mut leader), (0, 50));
 }
+
+#[test]
+fn the_jobs_that_an_ordered_member_keeps_for_later_are_no_lag() {
+    let mut leader = Leader::with_group(None, GroupKind::Ordered);
+    let mut task = leader.open(&join_frame(1, GroupKind::Ordered), 100);
+    leader.schedule([Some(3000), Some(60_000), Some(60_000)]);
+    leader.store_groups();
+    assert!(!jobs_in(&leader.run(&mut task)).is_empty());
+    for lag in [3, 0, 1] {
+        assert_eq!(count(&mut leader), (lag, 3 - lag));
+        leader.pass(Duration::from_millis(if lag == 3 { 2000 } else { 1000 }));
+    }
+}
