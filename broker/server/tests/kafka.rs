@@ -18,7 +18,7 @@ pub(crate) mod member;
 mod newer_requests;
 mod offsets;
 mod partitions;
-mod passwords;
+pub(crate) mod passwords;
 mod producers;
 mod records;
 mod replays;

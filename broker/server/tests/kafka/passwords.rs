@@ -19,8 +19,8 @@ use crate::authentication::setup::{
     until, with,
 };
 
-const FIRST: &str = "correct horse battery";
-const FIRST_HASH: &str =
+pub(crate) const FIRST: &str = "correct horse battery";
+pub(crate) const FIRST_HASH: &str =
     "$pbkdf2-sha512$i=210000$qOz9rGzb15gcPcAuOG9SfQ$T88In5HvBVmYVB6xaMUKobjgWy4njTCFVo64y8blNpM";
 const SECOND: &str = "another long password";
 const SECOND_HASH: &str =

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     authentication::setup::{self as auth, BOTH, CHECKOUT, KEY, rule},
     groups::workers,
+    kafka::passwords::{FIRST, FIRST_HASH},
     support::{STREAM, wire, within},
 };
 
@@ -223,4 +224,27 @@ async fn the_leader_validates_the_clients_own_token_and_each_new_one() {
     let before = counts().await;
     client.open(wire::open_publish(9)).await.unwrap();
     assert_eq!(counts().await, (before.0, before.1 + 1));
+}
+
+#[tokio::test]
+async fn a_user_with_a_password_is_forwarded_but_its_hash_is_no_password() {
+    let cluster = TestCluster::new()
+        .without_direct_routes()
+        .with_three_brokers()
+        .await;
+    let users = [json!({"name": "ann", "passwordHash": FIRST_HASH})];
+    let spec = json!({"spec": auth::with(auth::document("token"), "users", users.to_vec())});
+    cluster.change(0, Method::PUT, "authentication", Some(spec)).await;
+    let rules = json!([{"user": "password:ann", "may": BOTH}]);
+    cluster.put_stream(1, STREAM, json!({"access": rules})).await;
+    let near = (cluster.current_leaders(0, STREAM).await[0] + 1) % 3;
+    let login = |password| within(cluster[near].client_builder().password("ann", password).connect());
+
+    let refused = login(FIRST_HASH).await.unwrap_err().to_string();
+    assert!(refused.contains("the password is wrong"), "{refused}");
+    let client = login(FIRST).await.unwrap();
+    let publisher = publisher(&client, STREAM).await;
+    let mut subscription = from_the_start(&client, STREAM).await;
+    receive_all(&mut subscription, send(&publisher, 0..10, 100).await).await;
+    assert!(cluster.metric(near, "felix_forwarded_streams_open").await > 0);
 }
