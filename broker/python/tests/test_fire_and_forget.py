@@ -36,7 +36,7 @@ def test_it_opens_before_the_broker_and_the_stream(broker: Broker, caplog: pytes
         broker.put_stream("logs", {"class": "durable"})
         assert logs.close(60) == felix.Counts(1, 0, 0, 0)
         (record,) = client.subscribe("logs", until_end=True)
-        assert (record.value, record.key, record.headers) == (b"first", b"pod", [("level", b"info")])
+        assert (record.value, record.key, record.headers) == (b"first", b"pod", (("level", b"info"),))
 
 
 def test_it_raises_only_for_a_wrong_argument(client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:

@@ -6,6 +6,7 @@ __all__ = [
     "Admin",
     "Changes",
     "Client",
+    "FireAndForget",
     "Job",
     "Member",
     "Operation",
