@@ -10,6 +10,9 @@ use felix_crds::{FelixStream, Finding, GroupStart, Reason};
 use super::plan::ValidatedStream;
 use crate::brokers::{SharedBroker, api::BrokerApiError};
 
+/// The broker stores this as no start. But only a group without one goes on at the offsets of a consumer group of Kafka.
+const EARLIEST: &str = "earliest";
+
 /// The groups of the spec, as the broker takes them.
 pub(super) fn wanted(stream: &FelixStream) -> BTreeMap<String, GroupSpec> {
     let milliseconds = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
@@ -17,7 +20,10 @@ pub(super) fn wanted(stream: &FelixStream) -> BTreeMap<String, GroupSpec> {
     for group in stream.spec.groups.iter().flatten() {
         let (first, max) = group.backoff.clone().unwrap_or_default().delays();
         let spec = GroupSpec {
-            start: (group.start == Some(GroupStart::Latest)).then(|| "latest".to_owned()),
+            start: group.start.map(|start| match start {
+                GroupStart::Earliest => EARLIEST.to_owned(),
+                GroupStart::Latest => "latest".to_owned(),
+            }),
             ordered: group.ordered == Some(true),
             max_attempts: group.max_attempts.map(i32::unsigned_abs),
             backoff_first_ms: first.map(milliseconds),
@@ -35,7 +41,11 @@ pub(super) fn are_up_to_date(stream: &FelixStream, held: &Stream) -> bool {
         .groups
         .iter()
         .filter(|(_, group)| group.source == GroupSource::Owner);
-    owned.map(|(name, group)| (name, &group.spec)).eq(&wanted(stream))
+    let mut wanted = wanted(stream);
+    for spec in wanted.values_mut() {
+        spec.start.take_if(|start| start == EARLIEST);
+    }
+    owned.map(|(name, group)| (name, &group.spec)).eq(&wanted)
 }
 
 /// Brings the groups of `held` up to date. Returns the condition Ready if the broker has not done that.

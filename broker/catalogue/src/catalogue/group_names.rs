@@ -54,6 +54,13 @@ struct NameUsers {
     was_deleted: bool,
 }
 
+impl NameUsers {
+    /// A declaration has created its group, and no client has used that yet.
+    fn is_unused(&self) -> bool {
+        self.namespaces.is_empty() && !self.is_old
+    }
+}
+
 /// A name that a team shares with another namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedName<'a> {
@@ -129,6 +136,18 @@ impl Catalogue {
             names.insert(name.to_owned(), users);
         });
         Ok(())
+    }
+
+    /// Records that a declaration has created this group. Without a record, its first user would find a name that is older than the records.
+    pub fn record_unused_name(&mut self, stream: &str, name: &str) {
+        if self.implied_user(stream, name).is_none() && !self.has_name_users(stream, name) {
+            self.add_name(stream, name, None, false);
+        }
+    }
+
+    /// Whether nobody has used the name since [`Self::record_unused_name`].
+    pub fn is_name_unused(&self, stream: &str, name: &str) -> bool {
+        self.name_users(stream, name).is_some_and(NameUsers::is_unused)
     }
 
     /// Whether a name has a record.

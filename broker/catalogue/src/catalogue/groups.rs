@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_access::Mode;
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, StreamEntry, teams::prefix_of};
@@ -79,11 +80,21 @@ pub enum SettingsRefusal {
         /// The group's name.
         group: String,
     },
-    /// The stream's owner would take away the dead letters that the group's members give it.
+    /// Kafka's settings of the group's name have a dead-letter topic, and nobody has confirmed it for this stream.
     #[error(
-        "the workers of group {group} give it {present}, which this declaration would end; declare the same values, or take them out of the program and run `felix groups update --undeclare`"
+        "Kafka's settings of the name {group} give deadLetters {topic}, but their author may have no right to this stream; give deadLetters, with that stream or another"
     )]
-    WouldEndDeadLetters {
+    Unconfirmed {
+        /// The group's name.
+        group: String,
+        /// The topic of those settings.
+        topic: String,
+    },
+    /// The stream's owner leaves out settings that the group has, and that its workers may pass.
+    #[error(
+        "group {group} has {present}, which this declaration leaves out; declare the same values, or take them out of the workers and run `felix groups update --undeclare`"
+    )]
+    LeftOut {
         /// The group's name.
         group: String,
         /// Its settings in words.
@@ -127,16 +138,27 @@ impl StreamEntry {
         })
     }
 
-    fn check_keeps_dead_letters(&self, group: &str, spec: &GroupSpec) -> Result<(), SettingsRefusal> {
-        match self.groups.get(group) {
-            Some(present) if !present.is_declared() && spec.dead_letters.is_none() => {
-                Err(SettingsRefusal::WouldEndDeadLetters {
-                    group: group.to_owned(),
-                    present: present.settings().failure_policy().to_string(),
-                })
-            }
-            Some(_) | None => Ok(()),
+    /// An owner that takes a group over must not change by an omission what its workers may pass.
+    fn check_takeover(&self, group: &str, spec: &GroupSpec) -> Result<(), SettingsRefusal> {
+        let present = self
+            .groups
+            .get(group)
+            .filter(|present| present.source != GroupSource::Owner);
+        let Some(present) = present
+            .map(GroupEntry::settings)
+            .filter(|held| held.dead_letters.is_some())
+        else {
+            return Ok(());
+        };
+        let names_attempts =
+            spec.max_attempts.is_some() || spec.settings(true).max_attempts == present.max_attempts;
+        if spec.dead_letters.is_some() && names_attempts {
+            return Ok(());
         }
+        Err(SettingsRefusal::LeftOut {
+            group: group.to_owned(),
+            present: present.failure_policy().to_string(),
+        })
     }
 
     /// The groups of a stream without an owner stay declared, and commands may change them.
@@ -185,14 +207,7 @@ impl Catalogue {
         let held = self.group_settings(stream, group);
         let present = match self.group(stream, group) {
             Some(entry) => entry.spec.clone(),
-            None => GroupSpec {
-                // Beside a dead-letter stream, no number would stand for the default.
-                max_attempts: held
-                    .max_attempts
-                    .or(held.dead_letters.as_ref().map(|_| KAFKA_NO_LIMIT)),
-                dead_letters: held.dead_letters.clone(),
-                ..GroupSpec::default()
-            },
+            None => self.inherited_spec(stream, group, changes)?,
         };
         if held.is_declared && !changes.would_change(&present) {
             return Ok(present);
@@ -209,6 +224,39 @@ impl Catalogue {
         }
         self.declare_group(stream, group, spec.clone(), now_ns)?;
         Ok(spec)
+    }
+
+    /// The dead-letter stream to which an administrator's command may send the group's jobs. Kafka's settings go by the name alone, so
+    /// with access rules they could hand those jobs to a stranger.
+    pub fn confirmed_dead_letters(&self, stream: &str, group: &str) -> Option<String> {
+        let is_confirmed = self.group(stream, group).is_some() || self.mode() == Mode::None;
+        self.group_settings(stream, group)
+            .dead_letters
+            .filter(|_| is_confirmed)
+    }
+
+    /// What a group without an entry keeps of Kafka's settings when it is declared.
+    fn inherited_spec(
+        &self,
+        stream: &str,
+        group: &str,
+        changes: &GroupChanges,
+    ) -> Result<GroupSpec, SettingsRefusal> {
+        let held = self.group_settings(stream, group);
+        if let Some(topic) = held.dead_letters.clone()
+            && changes.dead_letters.is_none()
+            && self.confirmed_dead_letters(stream, group).is_none()
+        {
+            let group = group.to_owned();
+            return Err(SettingsRefusal::Unconfirmed { group, topic });
+        }
+        // Beside a dead-letter stream, no number would stand for the default.
+        let no_limit = held.dead_letters.is_some().then_some(KAFKA_NO_LIMIT);
+        Ok(GroupSpec {
+            max_attempts: held.max_attempts.or(no_limit),
+            dead_letters: held.dead_letters,
+            ..GroupSpec::default()
+        })
     }
 
     /// Applies a change of Kafka's settings to a group that has an entry. An undeclared group stays so.
@@ -304,7 +352,7 @@ impl Catalogue {
         groups.retain(|name, group| group.source != GroupSource::Owner || specs.contains_key(name));
         for (name, spec) in specs {
             self.check_team_has_dead_letters(entry, spec)?;
-            entry.check_keeps_dead_letters(name, spec)?;
+            entry.check_takeover(name, spec)?;
             insert(&mut groups, name, spec.clone(), GroupSource::Owner, now_ns)?;
         }
         self.put_groups(stream, groups)

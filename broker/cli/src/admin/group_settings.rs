@@ -82,11 +82,10 @@ fn note_contradicted_members(listed: &Value, name: &str, now: &GroupSettings) {
         .find(|group| group["name"] == name);
     if let Some(before) = group.and_then(|group| GroupSettings::deserialize(&group["settings"]).ok())
         && before.dead_letters.is_some()
-        && !before.declared
         && (before.max_attempts, &before.dead_letters) != (now.max_attempts, &now.dead_letters)
     {
         output::note(&format!(
-            "warning: workers that pass the former values ({}) are refused at their next start; take those out of the program, or undo this with --undeclare",
+            "any worker that passes the former values ({}) is refused at its next start; take those out of the program",
             describe(&before)
         ));
     }

@@ -198,6 +198,11 @@ impl Backlog {
         }
     }
 
+    /// A job was finished that may have been counted as not due.
+    pub(crate) fn forget_dispatched(&mut self) {
+        self.dispatched = None;
+    }
+
     /// How many of the dispatched jobs are known not to be due.
     pub(crate) fn dispatched_for_later(&self, position: Offset, now: u64) -> u64 {
         let counted = self

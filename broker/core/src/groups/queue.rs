@@ -101,14 +101,23 @@ impl Queue {
         let undispatched = self.backlog.count(self.ledger.next()..tail, now);
         let due = schedule.due_records(now);
         let dispatched = runs.records() - runs.later_records();
-        let position = runs
-            .first_from(Offset::ZERO)
-            .map_or(tail, |(first, _)| first.start);
-        let kept = self.backlog.dispatched_for_later(position, now).min(dispatched);
+        let kept = self.kept_for_later();
         JobCounts {
             due: dispatched - kept + due + undispatched.due,
             later: kept + runs.later_records() + schedule.records().saturating_sub(due) + undispatched.later,
         }
+    }
+
+    /// The jobs that the member of an ordered group has got, and that are not due.
+    pub(crate) fn kept_for_later(&self) -> u64 {
+        let runs = self.runs();
+        let Some((first, _)) = runs.first_from(Offset::ZERO) else {
+            return 0;
+        };
+        let later = self
+            .backlog
+            .dispatched_for_later(first.start, self.timer.wall_millis());
+        later.min(runs.records() - runs.later_records())
     }
 
     pub(crate) fn takes_new_records(&self) -> bool {

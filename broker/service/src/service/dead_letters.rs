@@ -20,9 +20,10 @@ use tokio::{
 };
 
 use crate::{
+    auth::session::Session,
     base::request_error::RequestError,
     context::BrokerContext,
-    service::group_settings::check_dead_letter_stream,
+    service::{group_settings::check_dead_letter_stream, member_settings::held_for_member},
     shards::{
         dead_letter_queue::{Letter, ShardJob},
         shard::ShardHandle,
@@ -49,17 +50,27 @@ pub enum Discarded {
 /// Decides on a job that a share consumer has rejected. Without a dead-letter stream it is given up, as Kafka's protocol says.
 pub(super) fn discard(
     context: &BrokerContext,
+    session: &Session,
     job: ShardJob,
     reject: Reject,
 ) -> Result<Discarded, RequestError> {
+    if let Some(target) = held_for_member(context, session, job.stream.name(), &job.group).dead_letters {
+        let pending = order(context, job, target, reject, true);
+        return Ok(pending.map_or(Discarded::Unchanged, Discarded::Letter));
+    }
     let stream = job.stream.name().as_str();
-    let settings = context
+    let named = context
         .catalogue
         .current()
         .group_settings(stream, job.group.as_str());
-    if let Some(target) = settings.dead_letters {
-        let pending = order(context, job, target, reject, true);
-        return Ok(pending.map_or(Discarded::Unchanged, Discarded::Letter));
+    if let Some(topic) = named.dead_letters {
+        let letter = letter_for(context, job, topic, reject, true).0;
+        let reason = format!(
+            "{} is unsuitable, or the consumer may not publish there; correct errors.deadletterqueue.topic.name",
+            letter.target
+        );
+        outcome::fail(context, letter, &Failure::Other(reason));
+        return Ok(Discarded::Unchanged);
     }
     if !repair(context, &job, Repair::Finish)? {
         return Ok(Discarded::Unchanged);
@@ -70,13 +81,12 @@ pub(super) fn discard(
     Ok(Discarded::GivenUp)
 }
 
-/// The reason for the letter of a job that has had all its attempts before it reached the member.
-pub(super) fn known_reason(shard: &ShardHandle, group: &SubscriptionName, offset: Offset) -> String {
-    let known = shard.read_core(|core| {
+/// Why a job has last failed in its program, if the shard knows.
+pub(super) fn last_error(shard: &ShardHandle, group: &SubscriptionName, offset: Offset) -> Option<String> {
+    shard.read_core(|core| {
         let error = core.groups().view(group)?.last_error(offset)?;
         Some(error.split(outcome::NOT_STORED).next()?.to_owned())
-    });
-    known.unwrap_or_else(|| "the last attempt left no reason: its member may have crashed".to_owned())
+    })
 }
 
 /// Has a dead letter written. `None` if the job has one on its way.
@@ -87,6 +97,17 @@ pub(super) fn order(
     reject: Reject,
     is_rejected: bool,
 ) -> Option<PendingLetter> {
+    let (letter, pending) = letter_for(context, job, target, reject, is_rejected);
+    context.dead_letters.push(letter).then_some(pending)
+}
+
+fn letter_for(
+    context: &BrokerContext,
+    job: ShardJob,
+    target: String,
+    reject: Reject,
+    is_rejected: bool,
+) -> (Letter, PendingLetter) {
     let (done, pending) = oneshot::channel();
     let letter = Letter {
         job,
@@ -97,7 +118,7 @@ pub(super) fn order(
         is_rejected,
         done,
     };
-    context.dead_letters.push(letter).then_some(pending)
+    (letter, pending)
 }
 
 /// See [`felix_core::GroupAccess::repair`].

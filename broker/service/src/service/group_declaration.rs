@@ -94,7 +94,14 @@ pub async fn declare_group(
     {
         is_new = create(context, stream, name, &spec, offsets).await?;
     }
-    Ok((is_new, context.catalogue.change(declare).await?.1))
+    let store = |next: &mut Catalogue| {
+        declare(next)?;
+        if is_new {
+            next.record_unused_name(stream_name, group);
+        }
+        Ok(())
+    };
+    Ok((is_new, context.catalogue.change(store).await?.1))
 }
 
 /// Replaces the groups that the stream's owner declares. Their dead-letter streams may be created later. A new group begins at its `offsets`.
@@ -121,11 +128,21 @@ pub async fn declare_groups_of_owner(
     for (name, spec) in &undeclared {
         check_order(name, spec.ordered, existing_order(context, stream, name).await?)?;
     }
+    let mut created = Vec::new();
     for (name, spec) in &undeclared {
         let offsets = offsets.remove(name.as_str()).unwrap_or_default();
-        create(context, stream, name, spec, offsets).await?;
+        if create(context, stream, name, spec, offsets).await? {
+            created.push(name);
+        }
     }
-    Ok(context.catalogue.change(declare).await?.1)
+    let store = |next: &mut Catalogue| {
+        declare(next)?;
+        for name in &created {
+            next.record_unused_name(stream_name, name.as_str());
+        }
+        Ok(())
+    };
+    Ok(context.catalogue.change(store).await?.1)
 }
 
 async fn newest_catalogue(context: &BrokerContext) -> Result<Catalogue, CatalogueError> {

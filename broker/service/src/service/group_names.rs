@@ -71,11 +71,8 @@ pub(super) async fn record_user(
         Some(names_in_use(context, stream).await?)
     };
     let may_be_old = has_lost_unrecorded_names(context, stream) && allows(NameUse::Existing);
-    // A declaration creates its group without a user.
-    let is_unused =
-        catalogue.is_group_declared(stream_name, name) && !catalogue.has_name_users(stream_name, name);
     let kind = match &in_use {
-        Some(_) | None if is_unused && !consumer.resumes => NameUse::New,
+        Some(_) | None if catalogue.is_name_unused(stream_name, name) => NameUse::New,
         Some(names) if !names.contains(name) && !may_be_old => NameUse::New,
         Some(_) | None if consumer.resumes => NameUse::Running,
         Some(_) | None => NameUse::Existing,

@@ -8,6 +8,7 @@ use felix_wire::{MemberId, Offset, Outcome, Reject, Settlement, Start, Subscribe
 use tokio::sync::Notify;
 
 use crate::{
+    auth::session::Session,
     base::{request_error::RequestError, shutdown::Phase},
     context::BrokerContext,
     service::{
@@ -150,7 +151,7 @@ impl HostedMember {
     }
 
     /// Makes a job a dead letter, or gives it up if the group has no stream for those.
-    pub fn reject(&self, reject: Reject) -> Result<Discarded, RequestError> {
+    pub fn reject(&self, session: &Session, reject: Reject) -> Result<Discarded, RequestError> {
         let Some(found) = self
             .view()
             .apply(|groups, own| groups.reject(own, reject.offset))?
@@ -164,7 +165,7 @@ impl HostedMember {
             group: self.consumer.group.clone(),
             found,
         };
-        discard(&self.context, job, reject)
+        discard(&self.context, session, job, reject)
     }
 
     /// Waits until no crash can undo what the member has settled.

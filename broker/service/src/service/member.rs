@@ -27,7 +27,7 @@ use crate::{
     base::{metrics::LaneCounters, request_error::RequestError},
     context::BrokerContext,
     service::{
-        dead_letters::{PendingLetter, known_reason, order, repair},
+        dead_letters::{PendingLetter, last_error, order, repair},
         local_shard::LocalShard,
         member_settings::{held_for_member, settings_for_members, update_backoff},
     },
@@ -41,6 +41,9 @@ use crate::{
 
 /// For how long a member that leaves waits for its dead letters. They are written after that too.
 const LETTERS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The reason for a job that has had all its attempts, if neither its member nor its shard knows one.
+const UNREPORTED: &str = "the last attempt left no reason: its member may have crashed";
 
 /// Takes and settles the jobs of one group in one shard. Dropping it disconnects the member.
 pub struct GroupMember<'a> {
@@ -186,7 +189,8 @@ impl<'a> GroupMember<'a> {
     fn reject(&self, mut reject: Reject) -> Result<(), RequestError> {
         let offset = reject.offset;
         if reject.reason.is_empty() {
-            reject.reason = known_reason(self.shard, &self.request.group, offset);
+            let known = last_error(self.shard, &self.request.group, offset);
+            reject.reason = known.unwrap_or_else(|| UNREPORTED.to_owned());
         }
         let found = self.membership.apply(|groups, own| {
             groups.note_failure(own, offset, &reject.reason);
@@ -203,12 +207,7 @@ impl<'a> GroupMember<'a> {
             group: group.clone(),
             found,
         };
-        let held = held_for_member(
-            &self.context.catalogue.current(),
-            &self.session,
-            &subscribe.stream,
-            group,
-        );
+        let held = held_for_member(self.context, &self.session, &subscribe.stream, group);
         let Some(target) = held.dead_letters else {
             // The member has counted on a stream that the group no longer has.
             return repair(self.context, &job, Repair::RetryAfterBackoff).map(drop);

@@ -1,8 +1,8 @@
 //! Passes the settings of groups from the catalogue to their members, and to the core.
 
-use felix_catalogue::Catalogue;
 use felix_wire::{Backoff, GroupSettings, StreamName, SubscriptionName};
 
+use super::group_settings::check_dead_letter_stream;
 use crate::{
     auth::{policy::Action, session::Session},
     base::request_error::RequestError,
@@ -10,23 +10,25 @@ use crate::{
     shards::shard::MemberView,
 };
 
-/// What holds for one of Felix's members.
+/// What holds for a member.
 ///
-/// Kafka's settings go by a group's name alone, so their author may know nothing of this stream. They count only if they name a dead-letter
-/// stream to which the member may publish, as for a share consumer. So they neither drop its jobs nor hand them to a stranger.
+/// Kafka's settings go by a group's name alone, so their author may know nothing of this stream. They count only if they name a suitable
+/// dead-letter stream to which the member may publish. So they neither drop its jobs nor hand them to a stranger.
 pub(super) fn held_for_member(
-    catalogue: &Catalogue,
+    context: &BrokerContext,
     session: &Session,
     stream: &StreamName,
     group: &SubscriptionName,
 ) -> felix_catalogue::GroupSettings {
+    let catalogue = context.catalogue.current();
     let settings = catalogue.group_settings(stream.as_str(), group.as_str());
-    let letters = settings
-        .dead_letters
-        .as_deref()
-        .and_then(|name| StreamName::new(name).ok());
-    let is_usable = |letters: StreamName| letters != *stream && session.may(&letters, Action::Publish);
-    if catalogue.group(stream.as_str(), group.as_str()).is_some() || letters.is_some_and(is_usable) {
+    let is_usable = |letters: &str| {
+        let jobs = context.catalogue.streams().get(stream.as_str());
+        let found = jobs.and_then(|jobs| check_dead_letter_stream(context, &jobs, letters).ok());
+        found.is_some_and(|letters| session.may(letters.name(), Action::Publish))
+    };
+    let has_entry = catalogue.group(stream.as_str(), group.as_str()).is_some();
+    if has_entry || settings.dead_letters.as_deref().is_some_and(is_usable) {
         return settings;
     }
     felix_catalogue::GroupSettings::default()
@@ -39,10 +41,10 @@ pub fn settings_for_members(
     stream: &StreamName,
     group: &SubscriptionName,
 ) -> GroupSettings {
-    let catalogue = context.catalogue.current();
-    let settings = held_for_member(&catalogue, session, stream, group);
+    let version = context.catalogue.current().version();
+    let settings = held_for_member(context, session, stream, group);
     GroupSettings {
-        version: catalogue.version(),
+        version,
         is_ordered: settings.is_ordered,
         has_dead_letters: settings.dead_letters.is_some(),
         max_attempts: settings.max_attempts,

@@ -8,7 +8,7 @@ use felix_wire::{ErrorCode, Offset, Reject, ShardId, SubscriptionName};
 use tokio::time::timeout;
 
 use super::{
-    dead_letters::{order, repair},
+    dead_letters::{last_error, order, repair},
     peers::{Serve, find},
 };
 use crate::{
@@ -62,9 +62,7 @@ impl Serve<BrokerContext> for RepairInShard {
             RepairAction::Skip => {
                 change(context, &job, Repair::Finish, "the job was finished meanwhile").await?
             }
-            RepairAction::DeadLetter => {
-                make_dead_letter(context, &job, reason.unwrap_or(DEFAULT_REASON)).await?
-            }
+            RepairAction::DeadLetter => make_dead_letter(context, &job, reason).await?,
         };
         if repaired.is_ok() {
             tracing::warn!(
@@ -90,17 +88,21 @@ async fn change(context: &BrokerContext, job: &ShardJob, change: Repair, if_miss
     Ok(Ok(()))
 }
 
-async fn make_dead_letter(context: &BrokerContext, job: &ShardJob, reason: &str) -> Repaired {
+async fn make_dead_letter(context: &BrokerContext, job: &ShardJob, reason: Option<&str>) -> Repaired {
     let catalogue = context.catalogue.current();
-    let settings = catalogue.group_settings(job.stream.name().as_str(), job.group.as_str());
-    let Some(target) = settings.dead_letters else {
-        let message = "the group has no dead-letter stream; give it one with `felix groups update --dead-letters STREAM`, or skip the job";
+    let Some(target) = catalogue.confirmed_dead_letters(job.stream.name().as_str(), job.group.as_str())
+    else {
+        let message = "the group has no dead-letter stream of its own; give it one with `felix groups update --dead-letters STREAM`, or skip the job";
         return Ok(Err(message.to_owned()));
+    };
+    let default_reason = || match last_error(&job.shard, &job.group, job.found.offset) {
+        Some(error) => format!("{DEFAULT_REASON}, after: {error}"),
+        None => DEFAULT_REASON.to_owned(),
     };
     let reject = Reject {
         offset: job.found.offset,
         attempts: job.found.failures,
-        reason: reason.to_owned(),
+        reason: reason.map_or_else(default_reason, str::to_owned),
     };
     let is_slow = || {
         let message = "the job's dead letter is still being written; `felix groups show` lists the job until that is done";

@@ -312,6 +312,9 @@ fn apply<'a>(
             let outcome = next.put_stream_avoiding(put, away)?;
             if outcome == PutOutcome::Created {
                 next.declare_groups_of_owner(name, owner, groups, now_ms * 1_000_000)?;
+                for group in groups.keys() {
+                    next.record_unused_name(name, group);
+                }
             }
             Ok(outcome)
         }

@@ -90,7 +90,7 @@ impl Catalogue {
         {
             return Some(NameRefusal::Taken(prefix.to_owned()));
         }
-        if users.is_none() && kind == NameUse::New {
+        if users.is_none_or(NameUsers::is_unused) && kind == NameUse::New {
             return (!self.has_room_for_name(Some(team))).then_some(NameRefusal::TooMany);
         }
         (!self.is_earlier_reader(stream, team)).then_some(NameRefusal::OlderThanRight)

@@ -84,6 +84,7 @@ impl<'a> Job<'a> {
         let is_done = match repair {
             Repair::Finish => {
                 self.finish(run, context);
+                self.group.queue.backlog.forget_dispatched();
                 true
             }
             Repair::RetryNow => self.retry(run, Duration::ZERO, context),

@@ -95,7 +95,8 @@ impl GroupView<'_> {
             .first_from(Offset::ZERO)
             .is_some_and(|(_, run)| run.state != State::Ready || run.failures > 0);
         let undecided = queue.ledger.next().max(shard.stable).distance_to(shard.tail);
-        let has_waiting = shard.lag > runs.records_in_progress() - runs.isolated_records() + undecided;
+        let unfinished = shard.lag + queue.kept_for_later();
+        let has_waiting = unfinished > runs.records_in_progress() - runs.isolated_records() + undecided;
         let are_all_retried = runs.retried_records() >= runs.active_records().max(1);
         // The jobs behind a key that keeps failing are with the member, and have not failed themselves.
         let stuck_key = self
@@ -105,7 +106,7 @@ impl GroupView<'_> {
         let waits_for_retries = stuck_key.is_some() && runs.retried_records() > 0;
         if undecided > 0 && !has_waiting {
             Some(StopReason::OpenTransaction)
-        } else if is_ordered_by_shard && first_is_taken && shard.lag > 1 {
+        } else if is_ordered_by_shard && first_is_taken && unfinished > 1 {
             Some(StopReason::FirstJob)
         } else if has_waiting && !queue.takes_due_records() {
             Some(StopReason::Memory)

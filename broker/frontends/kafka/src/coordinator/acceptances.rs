@@ -47,9 +47,9 @@ impl Coordinator {
             group: group.to_owned(),
             member: member.to_owned(),
         };
-        // It is taken first, so that a slow broker does not make an earlier acceptance look later.
-        let held = since.elapsed();
         let ages = cluster.request_all(&request, SHORT_TIMEOUT).await;
+        // It is taken last. A slow broker may then make an earlier acceptance look later, which costs a delivery and no job.
+        let held = since.elapsed();
         ages.into_iter().flatten().any(|age| age < held)
     }
 }

@@ -108,7 +108,7 @@ fn discard(client: &Client, joined: &Joined, discarded: &[Discarded]) -> Result<
                 attempts: records.attempts,
                 reason: records.reason.as_str().to_owned(),
             };
-            match joined.member.reject(reject)? {
+            match joined.member.reject(&client.session, reject)? {
                 groups::Discarded::Letter(pending) => letters.push(pending),
                 groups::Discarded::GivenUp => given_up.push(Discarded {
                     offsets: offset..offset.plus(1),

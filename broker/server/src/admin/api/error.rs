@@ -225,9 +225,9 @@ impl From<ChangeError> for ApiError {
                     SettingsRefusal::Owned { .. } => "OwnedByAnother",
                     SettingsRefusal::Order { .. } => "Immutable",
                     SettingsRefusal::Differs { .. } => "Exists",
-                    SettingsRefusal::WouldDrop { .. } | SettingsRefusal::WouldEndDeadLetters { .. } => {
-                        "Invalid"
-                    }
+                    SettingsRefusal::WouldDrop { .. }
+                    | SettingsRefusal::LeftOut { .. }
+                    | SettingsRefusal::Unconfirmed { .. } => "Invalid",
                     SettingsRefusal::TooMany(..) => ErrorCode::TooManyGroups.name(),
                 };
                 conflict(code, ErrorKind::DoNotRetry)

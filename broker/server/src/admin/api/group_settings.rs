@@ -212,12 +212,10 @@ pub(super) async fn put_of_owner(
     JsonBody(body): JsonBody<OwnerBody>,
 ) -> Result<Json<OneStream>, ApiError> {
     let stream = api.live_stream(&name)?;
-    let specs = parse_specs(&api.broker, body.groups)?;
-    let from_earliest = specs
-        .iter()
-        .filter(|(_, spec)| spec.start == GroupStart::Earliest);
-    let names = Vec::from_iter(from_earliest.map(|(name, _)| name));
+    let without_start = body.groups.iter().filter(|(_, group)| group.start.is_none());
+    let names = Vec::from_iter(without_start.map(|(name, _)| name));
     let offsets = committed_offsets(&api, &name, names).await?;
+    let specs = parse_specs(&api.broker, body.groups)?;
     let catalogue = declare_groups_of_owner(&api.broker, &stream, &body.owner, &specs, offsets).await?;
     let response = streams::response(&api.broker, &catalogue, &name).await;
     response.map(Json).ok_or_else(ApiError::no_such_stream)

@@ -63,6 +63,10 @@ pub(super) async fn list(
         .filter(|group| group.kind != GroupKind::Responders)
     {
         let mut settings = describe_settings(&catalogue, stream.name().as_str(), &group.name);
+        // Only share consumers follow a limit that has no dead-letter stream.
+        if group.users == GroupUsers::Felix && settings.dead_letters.is_none() {
+            settings.max_attempts = None;
+        }
         settings.ordered = group.kind == GroupKind::Ordered;
         group.settings = Some(settings);
     }
