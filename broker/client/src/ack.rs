@@ -33,6 +33,7 @@ pub struct Ack {
 
 impl Ack {
     pub(crate) fn new(batch: Arc<BatchAck>, index: u32, records: u32) -> Self {
+        batch.records_of_ack.store(records, Ordering::Relaxed);
         Self {
             batch,
             index,
@@ -290,6 +291,8 @@ pub(crate) struct BatchAck {
     stream: Option<StreamHash>,
     shard: u32,
     outcome: OnceLock<Outcome>,
+    /// How many records each of its [`Ack`]s stands for.
+    records_of_ack: AtomicU32,
     wakers: Mutex<Wakers>,
     unreported: Arc<UnreportedFailures>,
 }
@@ -301,7 +304,7 @@ enum Outcome {
     Failed {
         error: PublishError,
         reads: u64,
-        /// The number of records whose [`Ack`] has not reported the error.
+        /// The number of records whose failure is neither reported by their [`Ack`] nor counted.
         unread: AtomicU32,
     },
     /// The stream has grown. For each record, this has its new batch and its index there.
@@ -326,6 +329,7 @@ impl BatchAck {
             stream,
             shard,
             outcome: OnceLock::new(),
+            records_of_ack: AtomicU32::new(1),
             wakers: Mutex::new(Wakers::default()),
             unreported,
         })
@@ -367,18 +371,32 @@ impl BatchAck {
         self.acknowledged(ack, Incarnation(1), 1);
     }
 
-    /// Resolves all futures: the batch, which has `records` records, has failed.
-    pub(crate) fn failed(&self, error: PublishError, records: u32) {
+    /// Resolves all futures: the batch, which has `records` records, has failed. Only the caller and the [`Ack`]s may refer to it.
+    pub(crate) fn failed(self: &Arc<Self>, error: PublishError, records: u32) {
         let reads = self.unreported.add(records, &error);
+        // This is read first. An `Ack` that is dropped meanwhile then counts with the batch's end, and never twice.
+        let acks = u32::try_from(Arc::strong_count(self) - 1).unwrap_or(u32::MAX);
+        let awaited = acks.saturating_mul(self.records_of_ack.load(Ordering::Relaxed));
         let unread = records.into();
         self.resolve(Outcome::Failed { error, reads, unread });
+        self.count_unread(records.saturating_sub(awaited));
     }
 
     /// Records that an [`Ack`] has reported the failure of `records` records to its user.
     fn reported(&self, records: u32) {
         if let Some(Outcome::Failed { reads, unread, .. }) = self.outcome.get() {
-            unread.fetch_sub(records, Ordering::Relaxed);
+            take(unread, records);
             self.unreported.remove(records, *reads);
+        }
+    }
+
+    /// If the batch has failed, counts up to this many of its records as those whose failure nobody will read.
+    #[inline]
+    fn count_unread(&self, records: u32) {
+        if let Some(Outcome::Failed { error, unread, .. }) = self.outcome.get()
+            && let Some(tally) = &self.unreported.tally
+        {
+            tally.add_failed(take(unread, records).into(), error);
         }
     }
 
@@ -434,14 +452,25 @@ impl BatchAck {
     }
 }
 
-/// The last [`Ack`] is gone, so nobody will read the outcome any more.
+/// Subtracts as much of `wanted` as there is, and returns that.
+fn take(count: &AtomicU32, wanted: u32) -> u32 {
+    let before = count.update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+        left.saturating_sub(wanted)
+    });
+    before.min(wanted)
+}
+
+impl Drop for Ack {
+    fn drop(&mut self) {
+        if !*self.has_reported.get_mut() {
+            self.place().0.count_unread(self.records);
+        }
+    }
+}
+
 impl Drop for BatchAck {
     fn drop(&mut self) {
-        if let Some(Outcome::Failed { error, unread, .. }) = self.outcome.get_mut()
-            && let Some(tally) = &self.unreported.tally
-        {
-            tally.add_failed((*unread.get_mut()).into(), error);
-        }
+        self.count_unread(u32::MAX);
     }
 }
 

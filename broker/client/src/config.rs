@@ -27,7 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum timeout: a year. It is longer than anybody waits, and cannot overflow an `Instant`.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Default interval between pings on an idle connection. They keep NAT mappings alive, the shortest of which expire after 30 s
 /// (Linux, until packets have gone both ways for 2 s; then 120 s). Each costs the broker about 150 us on a busy machine, so a

@@ -130,34 +130,15 @@ impl PublisherBuilder {
     pub(crate) async fn open_once(&self) -> Result<Publisher, PublishError> {
         let stream = StreamName::new(&self.stream)?;
         let layout = self.client.links().describe(&stream).await?;
-        let tally = Tally::new(stream, self.client.links().undelivered());
-        self.open_with(layout, self.limits, tally).await
-    }
-
-    async fn open_with(
-        &self,
-        layout: Layout,
-        limits: Limits,
-        tally: Arc<Tally>,
-    ) -> Result<Publisher, PublishError> {
+        let is_counted = self.request_timeout.is_none();
         let params = PublisherParams {
             links: self.client.links().clone(),
-            limits,
-            tally: self.request_timeout.is_none().then_some(tally),
+            limits: self.limits,
             delivery_timeout: self.client.delivery_timeout(),
             request_timeout: self.request_timeout,
+            tally: is_counted.then(|| Tally::new(stream, self.client.links().undelivered())),
         };
-        let is_sticky = !self.limits.linger.is_zero();
-        // Otherwise publishers that send only one batch would all choose the first shard.
-        let first_shard = if is_sticky { rand::random::<u16>() } else { 0 };
-        // From here on, dropping the publisher ends the tasks.
-        let publisher = Publisher::new(Arc::new(Inner {
-            first: PublisherSet::new(params, layout),
-            next_shard: AtomicUsize::new(usize::from(first_shard)),
-            sticky: is_sticky.then(StickyShard::default),
-        }));
-        publisher.inner.first.open().await?;
-        Ok(publisher)
+        Publisher::open(params, layout).await
     }
 }
 
@@ -213,6 +194,20 @@ pub enum TrySendError {
 }
 
 impl Publisher {
+    async fn open(params: PublisherParams, layout: Layout) -> Result<Self, PublishError> {
+        let is_sticky = !params.limits.linger.is_zero();
+        // Otherwise publishers that send only one batch would all choose the first shard.
+        let first_shard = if is_sticky { rand::random::<u16>() } else { 0 };
+        // From here on, dropping the publisher ends the tasks.
+        let publisher = Self::new(Arc::new(Inner {
+            first: PublisherSet::new(params, layout),
+            next_shard: AtomicUsize::new(usize::from(first_shard)),
+            sticky: is_sticky.then(StickyShard::default),
+        }));
+        publisher.inner.first.open().await?;
+        Ok(publisher)
+    }
+
     fn new(inner: Arc<Inner>) -> Self {
         let reported = inner
             .first

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import felix
+import felix.testing
 import pytest
 
 from real_broker import Broker, until
@@ -83,7 +84,7 @@ def test_the_counts_add_up_through_kills_and_an_outage(broker: Broker, caplog: p
         while logs.counts().delivered < target:
             send_some()
 
-    with broker.client(delivery_timeout=max(1, OUTAGE_SECONDS / 5), transport="tcp") as client:
+    with broker.client(transport="tcp") as client:
         logs = client.fire_and_forget("logs", buffer_bytes=1 << 20)
         for _ in range(2):
             send_until_delivered()
@@ -122,10 +123,44 @@ def test_the_end_of_a_program_delivers_its_records_or_tells_of_them(broker: Brok
     assert stored(client, "logs") == [b"last words"]
 
 
+def test_the_child_of_a_fork_gets_a_publisher_of_its_own(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("logs", {"class": "durable"})
+    program = """
+        import os
+        logs = connect().fire_and_forget("logs")
+        if os.fork() == 0:
+            logs.send("child")
+            print(logs.close(60), flush=True)
+            os._exit(0)
+        os.wait()
+        logs.send("parent")
+    """
+    assert broker.run(program) == "Counts(delivered=1, dropped=0, unknown=0, pending=0)\n"
+    assert stored(client, "logs") == [b"child", b"parent"]
+
+
+def test_a_lost_broker_holds_up_no_other_shard_and_its_records_wait(tmp_path: Path) -> None:
+    with felix.testing.Cluster(tmp_path, program=os.environ["BROKER_PROGRAM"]) as cluster:
+        cluster.admin().create_stream("logs", stream_class="durable", shards=6)
+        with cluster.client(delivery_timeout=5) as client:
+            logs = client.fire_and_forget("logs", buffer_bytes=1 << 20)
+            logs.send("first")
+            until(lambda: logs.counts().delivered == 1)
+            cluster.brokers[2].kill()
+            # Far more than the buffer passes the shards that have no leader.
+            while logs.counts().delivered < 4000:
+                for key in range(100):
+                    logs.send(bytes(1000), key=str(key))
+                time.sleep(0.02)
+            cluster.brokers[2].start()
+            assert logs.close(60).unknown == 0
+
+
 async def test_asyncio_awaits_only_the_closing(broker: Broker) -> None:
-    async with broker.aio_client(connect_in_background=True) as client:
-        logs = client.fire_and_forget("orders")
-        logs.send("line")
+    client = broker.aio_client()
+    logs = client.fire_and_forget("orders")
+    logs.send("line")
+    async with client:
         assert await logs.close(60) == felix.Counts(1, 0, 0, 0)
 
 
@@ -134,12 +169,14 @@ def test_any_publisher_counts_the_failures_that_nobody_reads(broker: Broker, cap
     publisher = client.publisher("orders")
     broker.stop()
     read = publisher.send("read")
-    for _ in range(137):
-        publisher.send("unread", timeout=0)
+    for _ in range(138):
+        last = publisher.send("unread", timeout=0)
     with pytest.raises(felix.FelixError):
         read.result()
-    del read
+    # An ack that is kept hides only its own record.
     until(lambda: (state := client.state()).dropped_records + state.unknown_records == 137)
+    del last
+    until(lambda: (state := client.state()).dropped_records + state.unknown_records == 138)
     until(lambda: "records were not delivered" in caplog.text)
     with pytest.raises(felix.FelixError):
         client.close()

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{PublisherBuilder, PushBatchError, check_units};
+use crate::config::TIMEOUT_MAX;
 use crate::error::{ConnectError, PublishError};
 use crate::lock::lock;
 use crate::record::{self, Record};
@@ -22,8 +23,6 @@ use backlog::Backlog;
 
 /// How long the buffered records still get when the publisher is dropped, or its client is closed.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Any longer timeout could overflow an `Instant`.
-const MAX_CLOSING_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 const FULL: &str =
     "the buffer of the fire-and-forget publisher is full; check the broker, or raise buffer_bytes";
@@ -83,12 +82,14 @@ struct State {
 impl PublisherBuilder {
     /// Returns a publisher that never waits, without waiting for a broker or for the stream.
     ///
-    /// It fails only if the stream's name is invalid, or if there is no tokio runtime.
+    /// It fails only if the stream's name is invalid, the client is closed, or there is no tokio runtime.
     pub fn fire_and_forget(self) -> Result<FireAndForget, PublishError> {
         let stream = StreamName::new(&self.stream)?;
+        if self.client.links().is_closed() {
+            return Err(PublishError::Closed);
+        }
         let runtime = Handle::try_current().map_err(|_| ConnectError::no_runtime("fire_and_forget"))?;
-        // The other part is for the batches in flight. They fail after the delivery timeout, while the backlog keeps its records.
-        let backlog_bytes = self.limits.buffer_bytes - task::bytes_in_flight(self.limits.buffer_bytes);
+        let backlog_bytes = self.limits.buffer_bytes - task::bytes_of_shards(self.limits.buffer_bytes);
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 backlog: Backlog::new(backlog_bytes),
@@ -168,7 +169,7 @@ impl Drop for ClosesOnDrop {
 impl Shared {
     fn begin_close(&self, timeout: Duration) {
         lock(&self.state).is_closed = true;
-        let new = Instant::now() + timeout.min(MAX_CLOSING_TIMEOUT);
+        let new = Instant::now() + timeout.min(TIMEOUT_MAX);
         self.deadline
             .send_modify(|deadline| *deadline = Some(deadline.map_or(new, |former| former.min(new))));
         self.has_work.notify_one();

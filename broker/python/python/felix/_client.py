@@ -59,8 +59,7 @@ class Client(BaseClient[Callable[[], str], Publisher, FireAndForget, Subscriptio
         return Publisher(stream, self._connection.parts.client.publisher(stream, linger).wait(None), self._connection)
 
     def _open_fire_and_forget(self, stream: str, buffer_bytes: int, linger: float) -> FireAndForget:
-        native = self._connection.parts.client.fire_and_forget(stream, buffer_bytes, linger)
-        return FireAndForget(stream, native, self._connection)
+        return FireAndForget(stream, buffer_bytes, linger, self._connection)
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Subscription:
         return Subscription(stream, self._connection.parts.client.subscribe(stream, options).wait(None), self._connection, on_gap)

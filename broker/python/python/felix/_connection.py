@@ -44,6 +44,7 @@ class Connection:
 
     async def connect(self, options: dict[str, object], wait: Wait) -> "Connection":
         _refuse_green_threads()
+        self._options = options
         session = _native.Session()
         try:
             Thread(target=_write_log, args=(session,), name="felix-log", daemon=True).start()
@@ -58,6 +59,15 @@ class Connection:
         _exit.register(self.parts)
         when_collected(self, self.parts.close_quietly)
         return self
+
+    def again_in_background(self) -> "Connection":
+        """A new connection with the same options, for the child of a fork."""
+        return connect_at_once(self.token_from, self._options)
+
+
+def connect_at_once(token_from: Callable[[], str] | None, options: dict[str, object]) -> Connection:
+    """It waits for nothing, so an event loop may call it too."""
+    return run(Connection(token_from).connect(options | {"connect_in_background": True}, blocking))
 
 
 class Lease:

@@ -7,6 +7,7 @@ from . import _arguments as check
 from . import _native
 from ._arguments import Data, Headers, Seconds
 from ._connection import FINAL_FLUSH_TIMEOUT, Connection
+from ._errors import ForkError
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,20 +25,34 @@ class Counts:
 
 
 class BaseFireAndForget:
-    def __init__(self, stream: str, native: _native.FireAndForget, connection: Connection) -> None:
+    def __init__(self, stream: str, buffer_bytes: int, linger: float, connection: Connection) -> None:
         self.stream = stream
-        self._native = native
-        self._connection = connection
+        self._settings = (buffer_bytes, linger)
+        self._open(connection)
 
     def send(
         self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
     ) -> None:
         """Buffers a record, or drops it if the buffer is full or the publisher is closed. It raises only for a wrong argument."""
-        self._native.send(check.record(value, key, headers, timestamp))
+        record = check.record(value, key, headers, timestamp)
+        try:
+            self._native.send(record)
+        except ForkError:
+            self._own().send(record)
 
     def counts(self) -> Counts:
         """What has become of its records so far."""
-        return Counts(*self._native.counts())
+        return Counts(*self._own().counts())
+
+    def _open(self, connection: Connection) -> None:
+        self._native = connection.parts.client.fire_and_forget(self.stream, *self._settings)
+        self._connection = connection
+
+    def _own(self) -> _native.FireAndForget:
+        """A log handler is usually set up before a server forks its workers. So each child gets a publisher of its own."""
+        if self._connection.parts.is_inherited:
+            self._open(self._connection.again_in_background())
+        return self._native
 
 
 class FireAndForget(BaseFireAndForget):
@@ -45,7 +60,7 @@ class FireAndForget(BaseFireAndForget):
 
     def close(self, timeout: Seconds = FINAL_FLUSH_TIMEOUT) -> Counts:
         """Takes no more records, and waits for the pending ones until the timeout. The rest then count as dropped or unknown."""
-        return Counts(*self._native.close(check.seconds("timeout", timeout)).wait(None))
+        return Counts(*self._own().close(check.seconds("timeout", timeout)).wait(None))
 
     def __enter__(self) -> "FireAndForget":
         return self

@@ -52,10 +52,6 @@ impl Backlog {
         self.chunks.is_empty()
     }
 
-    pub(super) const fn is_half_full(&self) -> bool {
-        self.held_bytes >= self.max_bytes / 2
-    }
-
     /// Copies a record, unless it does not fit. Its timestamp is `now` if it has none.
     pub(super) fn push(&mut self, record: &Record<'_>, now: Nanos) -> bool {
         let size = record.size();

@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use felix_wire::{ErrorCode, StreamName};
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::{CLOSED, Shared, backlog::Chunk};
 use crate::backoff::Backoff;
+use crate::config::TIMEOUT_MAX;
 use crate::error::PublishError;
 use crate::lock::lock;
 use crate::outbox::Limits;
 use crate::publisher::{Publisher, PublisherBuilder, TrySendError};
 use crate::record::Record;
+use crate::shard_publisher::PublisherParams;
 use crate::waiting::Wait;
 
 /// How often the task looks at the leaders while it waits, and its pause before it replaces a publisher.
@@ -20,9 +22,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const NO_LEADER: &str = "their shard has no leader, and its part of the buffer is full";
 
-/// The part of the buffer for the batches of all shards that wait for their acks.
-pub(super) const fn bytes_in_flight(buffer_bytes: usize) -> usize {
-    buffer_bytes / 4
+/// The part of the buffer that is divided among the shards. The rest is the backlog.
+pub(super) const fn bytes_of_shards(buffer_bytes: usize) -> usize {
+    buffer_bytes / 2
 }
 
 pub(super) struct Task {
@@ -127,7 +129,7 @@ impl Task {
             Err(TrySendError::Full) => tokio::select! {
                 biased;
                 sent = publisher.send(record.clone()) => sent.map(drop),
-                () = self.until_in_the_way(publisher, record.key_bytes()) => {
+                () = until_in_the_way(publisher, record.key_bytes()) => {
                     self.shared.tally.add_dropped(1, NO_LEADER);
                     Ok(())
                 }
@@ -135,21 +137,12 @@ impl Task {
         }
     }
 
-    /// Completes when a shard without a leader threatens the records of the others. A short failover thus costs none.
-    async fn until_in_the_way(&self, publisher: &Publisher, key: Option<&[u8]>) {
-        let is_crowded = || lock(&self.shared.state).backlog.is_half_full();
-        while !(is_crowded() && publisher.reaches_only_other_shards(key)) {
-            sleep(CHECK_INTERVAL).await;
-        }
-    }
-
-    /// Waits for a connection and an open publisher. Until then the records stay in the backlog, where they never expire.
+    /// Waits until there is an open publisher.
     async fn until_ready(&mut self) {
-        let links = Arc::clone(self.builder.client.links());
-        if self.publisher.is_some() && links.established().is_some() {
+        if self.publisher.is_some() {
             return;
         }
-        let wait = Wait::new(&links, Some(self.stream.as_str()));
+        let wait = Wait::new(self.builder.client.links(), Some(self.stream.as_str()));
         let attempts = async {
             let mut pauses = Backoff::default();
             loop {
@@ -160,22 +153,26 @@ impl Task {
                 sleep(pauses.next_pause()).await;
             }
         };
-        let publisher = wait.warning_meanwhile(attempts).await;
-        self.publisher = Some(publisher);
+        self.publisher = Some(wait.warning_meanwhile(attempts).await);
     }
 
-    /// Returns the present publisher once the stream can be used again, because a new one could overtake its records.
+    /// The publisher's records never time out, because its buffer is their only limit.
     async fn open(&self) -> Result<Publisher, PublishError> {
-        let layout = self.builder.client.links().describe(&self.stream).await?;
-        if let Some(publisher) = &self.publisher {
-            return Ok(publisher.clone());
-        }
-        let limits = Limits {
-            buffer_bytes: bytes_in_flight(self.builder.limits.buffer_bytes) / layout.shards().max(1) as usize,
-            ..self.builder.limits
+        let PublisherBuilder { client, limits, .. } = &self.builder;
+        let layout = client.links().describe(&self.stream).await?;
+        let params = PublisherParams {
+            links: Arc::clone(client.links()),
+            limits: Limits {
+                buffer_bytes: bytes_of_shards(limits.buffer_bytes) / layout.shards().max(1) as usize,
+                ..*limits
+            },
+            delivery_timeout: TIMEOUT_MAX,
+            request_timeout: None,
+            tally: Some(Arc::clone(&self.shared.tally)),
         };
-        let tally = Arc::clone(&self.shared.tally);
-        self.builder.open_with(layout, limits, tally).await
+        let waited = client.delivery_timeout();
+        let opened = timeout(waited, Publisher::open(params, layout)).await;
+        opened.unwrap_or_else(|_| Err(client.links().not_opened(waited).into()))
     }
 
     /// Fails the records that the publisher still holds.
@@ -203,6 +200,13 @@ impl Drop for Task {
         self.shared.tally.add_dropped(left as u64, CLOSED);
         self.builder.client.links().undelivered().warn_now();
         self.shared.ended.cancel();
+    }
+}
+
+/// Completes when the key's shard has no leader, and holds up the records of shards that have one.
+async fn until_in_the_way(publisher: &Publisher, key: Option<&[u8]>) {
+    while !publisher.reaches_only_other_shards(key) {
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

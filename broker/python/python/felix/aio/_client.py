@@ -7,7 +7,7 @@ from weakref import WeakValueDictionary
 from .. import _arguments as check
 from .._arguments import Data, Seconds
 from .._base_client import BaseClient
-from .._connection import Connection
+from .._connection import Connection, connect_at_once
 from .._errors import ClosedError
 from .._member import Callbacks
 from .._records import Entry, entry_of
@@ -113,8 +113,10 @@ class Client(
         return Opening(opening(self._connected()))
 
     def _open_fire_and_forget(self, stream: str, buffer_bytes: int, linger: float) -> FireAndForget:
-        connection = self._connected()
-        return FireAndForget(stream, connection.parts.client.fire_and_forget(stream, buffer_bytes, linger), connection)
+        # Logging is set up before any event loop runs.
+        if self._connection is None:
+            self._adopt(connect_at_once(self._tokens, self._options))
+        return FireAndForget(stream, buffer_bytes, linger, self._connected())
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Opening[Subscription]:
         async def opening(connection: Connection) -> Subscription:

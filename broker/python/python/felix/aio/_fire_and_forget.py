@@ -12,7 +12,7 @@ class FireAndForget(BaseFireAndForget):
 
     async def close(self, timeout: Seconds = FINAL_FLUSH_TIMEOUT) -> Counts:
         """Closes as `felix.FireAndForget.close` does. If it is cancelled, the pending records still get their time."""
-        return Counts(*await wait(self._native.close(check.seconds("timeout", timeout)), None))
+        return Counts(*await wait(self._own().close(check.seconds("timeout", timeout)), None))
 
     async def __aenter__(self) -> "FireAndForget":
         return self
