@@ -13,6 +13,8 @@ use super::error::ApiError;
 
 /// Maximum memory for the values of a body. The longest list of rules that the catalogue takes needs two thirds of that.
 const MAX_PARSED_BYTES: usize = 32 << 20;
+/// Maximum length of a name or a text. The longest one is a bundle of CAs.
+const MAX_TEXT_BYTES: usize = 1 << 20;
 /// About how much memory a parsed object takes, and any other value.
 const OBJECT_BYTES: usize = 192;
 const VALUE_BYTES: usize = 64;
@@ -50,6 +52,14 @@ async fn read(request: Request) -> Result<(Parts, Bytes), ApiError> {
     if parsed_bytes(&sent) > MAX_PARSED_BYTES {
         let message = "has too many values; shorten its lists, or send them in several requests";
         return Err(ApiError::invalid("body", message.to_owned()));
+    }
+    // The parser's errors quote a whole text, several times over.
+    if sent
+        .split(|byte| *byte == b'"')
+        .any(|text| text.len() > MAX_TEXT_BYTES)
+    {
+        let message = format!("has a text of more than {MAX_TEXT_BYTES} bytes; shorten it");
+        return Err(ApiError::invalid("body", message));
     }
     Ok((head, sent))
 }
