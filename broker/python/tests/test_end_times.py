@@ -4,6 +4,7 @@ from datetime import date, datetime, timedelta, timezone
 
 import felix
 import pytest
+from confluent_kafka import Producer
 
 from real_broker import Broker
 
@@ -39,6 +40,20 @@ def test_it_ends_before_a_growth(broker: Broker, client: felix.Client) -> None:
     for key in range(20):
         publisher.publish("after", key=str(key))
     assert [record.value for record in client.subscribe("days", until=end)] == [b"before"]
+
+
+def test_a_transaction_around_the_end_hides_no_earlier_record(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("days", {"class": "durable"})
+    producer = Producer({"bootstrap.servers": broker.kafka_address, "transactional.id": "days"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("days", b"open")
+    producer.flush()
+    client.publisher("days").publish("plain")
+    end = now()
+    producer.produce("days", b"after")
+    producer.commit_transaction()
+    assert [record.value for record in client.subscribe("days", until=end)] == [b"open", b"plain"]
 
 
 def test_a_time_in_the_future_is_refused(client: felix.Client) -> None:

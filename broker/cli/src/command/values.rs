@@ -166,7 +166,8 @@ fn time_or_age(text: &str) -> Option<Timestamp> {
 
 /// The same, but not in the future.
 pub(super) fn earlier(text: &str) -> Result<Timestamp, &'static str> {
-    match time_or_age(text.trim()) {
+    let now = text.trim().eq_ignore_ascii_case("now").then(Timestamp::now);
+    match now.or_else(|| time_or_age(text.trim())) {
         Some(time) if time <= Timestamp::now() => Ok(time),
         Some(_) => Err("that is in the future; to read all that is stored now, use --exit"),
         None => Err(

@@ -54,7 +54,10 @@ impl End {
     pub(super) fn lower(&mut self, earlier: Option<ShardPosition>) {
         let Self::At(end) = self else { return };
         let earlier = earlier.filter(|earlier| earlier.incarnation == end.incarnation);
-        end.next = end.next.min(earlier.map_or(Offset::ZERO, |earlier| earlier.next));
+        // A reader that starts within a transaction goes back to its beginning, and keeps its start as its cutoff.
+        end.next = end
+            .next
+            .min(earlier.map_or(Offset::ZERO, |earlier| earlier.next.max(earlier.cutoff)));
     }
 
     /// Raises the end to the horizon of a snapshot. Compaction has removed records from the snapshot, and the reader
