@@ -62,7 +62,7 @@ pub enum TokenRefusal {
     TooLong,
     /// The client has sent a password that is not, or no longer, that of its user name.
     #[error(
-        "the user name or the password is wrong, or has changed; send those of one of the broker's users, or an unchanged token as the password"
+        "the user name or the password is wrong, or has changed; send those of one of the broker's users. Kafka's clients may also send an unchanged token as the password"
     )]
     Password,
 }

@@ -130,8 +130,11 @@ impl Connection {
 
     /// The user's name and password, if they are given.
     fn login(&self) -> Result<Option<(&str, String)>, Failure> {
-        let has_token = self.token.is_some() || self.token_file.is_some();
-        match (self.username.as_deref(), &self.password_file, &self.password) {
+        // Compose passes a variable that is not set as an empty one.
+        let has_text = |text: &&str| !text.is_empty();
+        let has_token = self.token.as_deref().filter(has_text).is_some() || self.token_file.is_some();
+        let [user, password] = [&self.username, &self.password].map(|text| text.as_deref().filter(has_text));
+        match (user, &self.password_file, password) {
             (None, None, None) => Ok(None),
             _ if has_token => Err(Failure::usage(
                 "give either a token (FELIX_TOKEN, FELIX_TOKEN_FILE) or --username (FELIX_USERNAME) with a password",
@@ -139,7 +142,7 @@ impl Connection {
             (Some(user), Some(path), None) => {
                 Ok(Some((user, read(path, "the password", "--password-file")?)))
             }
-            (Some(user), None, Some(password)) => Ok(Some((user, password.clone()))),
+            (Some(user), None, Some(password)) => Ok(Some((user, password.to_owned()))),
             _ => Err(Failure::usage(
                 "give --username (FELIX_USERNAME), and one of --password-file (FELIX_PASSWORD_FILE) and FELIX_PASSWORD",
             )),

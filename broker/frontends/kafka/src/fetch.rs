@@ -120,7 +120,10 @@ async fn find_all(
             let partition = match topic {
                 Some(topic) => {
                     let partition = client.partition(topic, asked.index, Action::Read, deadline).await;
-                    partition.map_err(|refusal| refusal.code)
+                    partition.map_err(|refusal| match id {
+                        Some(id) => topic_ids::hide_from_stranger(client, topic, id, refusal.code),
+                        None => refusal.code,
+                    })
                 }
                 None => Err(ErrorCode::UnknownTopicId),
             };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use felix_catalogue::Catalogue;
-use felix_kafka_protocol::TopicId;
+use felix_kafka_protocol::{ErrorCode, TopicId};
 use parking_lot::Mutex;
 
 use super::{
@@ -54,6 +54,17 @@ pub(super) fn name_to_fetch(client: &Client, id: TopicId) -> Option<Arc<str>> {
         }
     }
     names.get(&id.name_id()).cloned()
+}
+
+/// Anybody can compute a name id, so only a client that knows the whole id learns from a refusal that its topic exists.
+pub(super) fn hide_from_stranger(client: &Client, topic: &str, id: TopicId, error: ErrorCode) -> ErrorCode {
+    let catalogue = client.broker.catalogue().current();
+    let entry = catalogue.streams().get(topic);
+    let knows_id = entry.is_some_and(|entry| TopicId::of(topic, entry.created_at_ms) == id);
+    if error == ErrorCode::TopicAuthorizationFailed && !knows_id {
+        return ErrorCode::UnknownTopicId;
+    }
+    error
 }
 
 /// The topics that some ids stand for.

@@ -114,8 +114,9 @@ class Broker(_Target):
         if program is None:
             raise FinalError(f"the program {self._program} was not found; install it, and add its folder to the PATH")
         command = [os.path.abspath(program), f"--quic-bind={self.address}", f"--admin-bind={self.admin_address}"]
-        if not any(flag.startswith("--kafka-") for flag in self._flags):
-            command += [f"--kafka-bind={self.kafka_address}", "--kafka-plaintext", "--kafka-manage-topics"]
+        given = {flag.partition("=")[0] for flag in self._flags}
+        if "--kafka-bind" not in given:
+            command += [f"--kafka-bind={self.kafka_address}", *({"--kafka-plaintext", "--kafka-manage-topics"} - given)]
         command += ["--metrics-bind=127.0.0.1:0", "--log-format=json", *self._flags]
         # The broker would take the variables of the program under test for its own settings. One lane is enough for a test.
         environment = {name: value for name, value in os.environ.items() if "FELIX_" not in name} | {"FELIX_LANES": "1"}

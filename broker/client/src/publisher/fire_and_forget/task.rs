@@ -20,6 +20,7 @@ use crate::waiting::Wait;
 /// How often the task looks at the leaders while it waits, and its pause before it replaces a publisher.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+const NO_KEY: &str = "the stream is compacted, so each record needs a key";
 const NO_LEADER: &str = "their shard has no leader, and its part of the buffer is full";
 
 /// The part of the buffer that is divided among the shards. The rest is the backlog.
@@ -33,6 +34,8 @@ pub(super) struct Task {
     shared: Arc<Shared>,
     /// `None` until it is opened, and after it has failed for good.
     publisher: Option<Publisher>,
+    /// Whether that publisher's stream is compacted.
+    needs_keys: bool,
     /// The records of the present chunk that are neither counted nor with the publisher.
     unsent: usize,
 }
@@ -44,6 +47,7 @@ impl Task {
             stream,
             shared,
             publisher: None,
+            needs_keys: false,
             unsent: 0,
         }
     }
@@ -123,6 +127,11 @@ impl Task {
 
     /// Waits while the record's shard is slow. A shard without a leader must not hold up the others.
     async fn send(&self, publisher: &Publisher, record: Record<'_>) -> Result<(), PublishError> {
+        // The broker would refuse the other records of its batch too.
+        if self.needs_keys && record.key_bytes().is_none() {
+            self.shared.tally.add_dropped(1, NO_KEY);
+            return Ok(());
+        }
         match publisher.try_send(&record) {
             Ok(_ack) => Ok(()),
             Err(TrySendError::Failed(error)) => Err(error),
@@ -153,7 +162,9 @@ impl Task {
                 sleep(pauses.next_pause()).await;
             }
         };
-        self.publisher = Some(wait.warning_meanwhile(attempts).await);
+        let publisher = wait.warning_meanwhile(attempts).await;
+        self.needs_keys = publisher.is_compacted();
+        self.publisher = Some(publisher);
     }
 
     /// The publisher's records never time out, because its buffer is their only limit.
