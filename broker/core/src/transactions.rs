@@ -21,7 +21,7 @@ use crate::summary::{TRANSACTIONS, write_section};
 pub use aborted::CACHED_PAGES;
 use aborted::{AbortedIndex, Span, SpanKind};
 use admission::Binding;
-pub use admission::TransactionRefusal;
+pub use admission::{Fingerprint, TransactionRefusal};
 pub use cutoff::{CutoffFilter, ReaderStart};
 pub use read::{CommittedRead, Isolation, is_aborted};
 pub(crate) use stored::{MARKER_KEY, PAGE_KEY};
@@ -163,7 +163,7 @@ pub(crate) struct Transactions {
     repeats_below: Offset,
     /// Whether recovery has met a hole in the log.
     has_hole: bool,
-    /// Only the leader knows these.
+    /// Only the leader knows their connections.
     bindings: BTreeMap<ProducerId, Binding>,
 }
 
@@ -255,7 +255,14 @@ impl Transactions {
     }
 
     /// Recovery has found a transactional batch. After a hole, the first marker of its transaction may be lost.
-    pub(crate) fn replay_records(&mut self, origin: Origin, offset: Offset, time: Nanos) {
+    pub(crate) fn replay_records(
+        &mut self,
+        origin: Origin,
+        fingerprint: Fingerprint,
+        offset: Offset,
+        time: Nanos,
+    ) {
+        self.remember(origin.producer, fingerprint);
         if !self.has_hole || self.open.contains_key(&origin.producer) {
             return;
         }

@@ -15,6 +15,7 @@ use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Forgotten, Producers};
 use crate::state_size::StateSize;
 use crate::summary::{FORGOTTEN, IDS, INHERITED_IDS, PRODUCERS, read_section, write_section};
+use crate::transactions::Fingerprint;
 
 /// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
 #[derive(Clone, Debug)]
@@ -33,8 +34,8 @@ pub enum StateUpdate {
         id: Option<IdHash>,
         /// How many ids the shard remembers from here on.
         id_window: IdWindow,
-        /// Whether the records belong to a transaction.
-        is_transactional: bool,
+        /// Set if the records belong to a transaction.
+        transactional: Option<Fingerprint>,
     },
     /// A control batch.
     Control(Batch),
@@ -54,7 +55,7 @@ impl StateUpdate {
             time: batch.append_time(),
             id: batch.id(),
             id_window: batch.id_window(),
-            is_transactional: batch.is_transactional(),
+            transactional: batch.is_transactional().then(|| Fingerprint::of(&header)),
         }
     }
 }
@@ -112,12 +113,14 @@ impl ReplicatedState {
                 time,
                 id,
                 id_window,
-                is_transactional,
+                transactional,
             } => {
                 self.producers.replay(origin, records, offset, time);
                 self.ids.replay(id, id_window, offset, time);
-                if is_transactional {
-                    self.control.transactions.replay_records(origin, offset, time);
+                if let Some(fingerprint) = transactional {
+                    self.control
+                        .transactions
+                        .replay_records(origin, fingerprint, offset, time);
                 }
             }
             // Records were lost, and any producer may have stored something there. Committed offsets stay before the loss, so that
@@ -277,7 +280,7 @@ mod tests {
                         time: Nanos(minute * 60_000_000_000),
                         id: None,
                         id_window: IdWindow(0),
-                        is_transactional: false,
+                        transactional: None,
                     });
                 }
             }
@@ -310,7 +313,7 @@ mod tests {
                 time: Nanos(1),
                 id: None,
                 id_window: IdWindow(0),
-                is_transactional: false,
+                transactional: None,
             });
         }
         state.summarize(&mut summary);

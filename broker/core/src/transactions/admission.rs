@@ -6,14 +6,19 @@
 //! reads the responses there sends it again, which binds the producer to that connection.
 //!
 //! A client with [unsafe retries](IncomingBatch::with_unsafe_retries) is bound without that. If its first batch was the late one, its own
-//! comes on a newer connection with the same sequence, and the transaction fails. Only the leader that took the late batch notices that.
+//! then looks like a duplicate. But it has another [`Fingerprint`], so the transaction fails. All replicas remember those.
 
+use core::hash::{Hash, Hasher};
 use core::ops::Range;
 
-use felix_wire::{ErrorCode, IncomingBatch, ProducerId, Refusal, Sequence};
+use felix_wire::{BatchHeader, ErrorCode, IncomingBatch, ProducerId, Refusal, Sequence};
+use siphasher::sip::SipHasher13;
 
 use super::{State, Transactions};
 use crate::producers::{Producers, Verdict};
+
+/// Kafka's clients have at most this many batches of a partition in flight.
+const MAX_IN_FLIGHT: usize = 5;
 
 /// Why a batch is not stored in its producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +41,27 @@ pub(super) struct Binding {
     awaited: Option<u64>,
     /// The sequences at which the batches begin that were refused there.
     refused: Range<u64>,
-    /// The number of the transaction that has bound the first connection without a retry.
-    unconfirmed: Option<u64>,
+    /// Those of the latest batches, newest first.
+    fingerprints: [Fingerprint; MAX_IN_FLIGHT],
+}
+
+/// Tells the retry of a batch from another batch with the same sequence: by their sizes and timestamps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fingerprint(u32);
+
+impl Fingerprint {
+    pub(crate) fn of(header: &BatchHeader) -> Self {
+        let mut hasher = SipHasher13::new();
+        let times = (header.first_timestamp.0, header.max_timestamp.0);
+        (
+            header.origin.sequence.0,
+            header.record_count,
+            header.uncompressed_len,
+            times,
+        )
+            .hash(&mut hasher);
+        Self(hasher.finish() as u32)
+    }
 }
 
 impl Binding {
@@ -62,19 +86,34 @@ impl Binding {
         TransactionRefusal::MayBeLate
     }
 
-    fn bind_without_retry(
+    fn remember(&mut self, fingerprint: Fingerprint) {
+        if !self.fingerprints.contains(&fingerprint) {
+            self.fingerprints.rotate_right(1);
+            self.fingerprints[0] = fingerprint;
+        }
+    }
+
+    /// Checks a batch of a client with unsafe retries, on its newest connection.
+    fn check_without_retry(
         &mut self,
         connection: u64,
-        number: u64,
-        verdict: Verdict,
-    ) -> Result<(), TransactionRefusal> {
-        if self.unconfirmed == Some(number) && verdict != Verdict::Next {
-            return Err(TransactionRefusal::CannotCommit);
+        batch: &IncomingBatch,
+        producers: &mut Producers,
+    ) -> Result<Verdict, TransactionRefusal> {
+        let header = batch.header();
+        let verdict = match self.connection.replace(connection) {
+            None => begin_at(batch, producers),
+            Some(_) => producers.check_sequence(header.origin, header.offsets()),
+        };
+        let fingerprint = Fingerprint::of(header);
+        match verdict {
+            Verdict::Next => self.remember(fingerprint),
+            Verdict::Duplicate(_) if !self.fingerprints.contains(&fingerprint) => {
+                return Err(TransactionRefusal::CannotCommit);
+            }
+            Verdict::Duplicate(_) | Verdict::Refuse(_) | Verdict::KnownId(_) => {}
         }
-        if self.connection.replace(connection).is_none() {
-            self.unconfirmed = Some(number);
-        }
-        Ok(())
+        Ok(verdict)
     }
 }
 
@@ -135,14 +174,10 @@ impl Transactions {
         if !follows_abort {
             return Ok(verdict);
         }
-        let is_newer = binding.connection.is_none_or(|bound| bound < connection);
-        if is_newer && batch.has_unsafe_retries() {
-            let is_first = binding.connection.is_none();
-            binding.bind_without_retry(connection, entry.transaction.number, verdict)?;
-            if is_first {
-                return Ok(begin_at(batch, producers));
-            }
-        } else if binding.connection != Some(connection) {
+        if batch.has_unsafe_retries() && binding.connection.is_none_or(|bound| bound <= connection) {
+            return binding.check_without_retry(connection, batch, producers);
+        }
+        if binding.connection != Some(connection) {
             binding.require_retry(connection, origin.sequence)?;
             return Ok(begin_at(batch, producers));
         }
@@ -154,6 +189,16 @@ impl Transactions {
                 Err(binding.refuse(origin.sequence))
             }
             Verdict::Refuse(_) | Verdict::Next | Verdict::Duplicate(_) | Verdict::KnownId(_) => Ok(verdict),
+        }
+    }
+
+    /// A replica or a recovery has found a batch, which a client may repeat at this shard once it leads.
+    pub(super) fn remember(&mut self, producer: ProducerId, fingerprint: Fingerprint) {
+        if self
+            .latest(producer)
+            .is_some_and(|entry| entry.transaction.follows_abort)
+        {
+            self.bindings.entry(producer).or_default().remember(fingerprint);
         }
     }
 

@@ -84,15 +84,26 @@ fn only_a_gap_that_the_shard_has_caused_is_retried() {
 
 #[test]
 fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have_been_late() {
-    for (sequence, expected) in [(2, Ok(5)), (1, Err(CannotCommit))] {
-        let mut leader = Leader::new(Reached::Synced);
-        leader.run(transaction(1, 1), ABORT);
-        leader.mark(AFTER_ABORT, Marker::Begin);
-        let acks = [(2, 1), (1, 2), (3, sequence)].map(|(connection, sequence)| {
-            let batch = batch(origin(1, 0, sequence), 1, 1).in_transaction(connection);
-            leader.store(batch.with_unsafe_retries())
-        });
-        assert_eq!(acks, [Ok(4), Err(MayBeLate), expected]);
+    // The sequence and the value's length of the batch on a newer connection.
+    for (second, expected) in [((2, 1), Ok(5)), ((1, 1), Ok(4)), ((1, 2), Err(CannotCommit))] {
+        for has_restarted in [false, true] {
+            let mut leader = Leader::new(Reached::Synced);
+            leader.run(transaction(1, 1), ABORT);
+            leader.mark(AFTER_ABORT, Marker::Begin);
+            let sent = |connection, (sequence, value_len)| {
+                let batch = batch(origin(1, 0, sequence), 1, value_len);
+                batch.in_transaction(connection).with_unsafe_retries()
+            };
+            assert_eq!(leader.store(sent(2, (1, 1))), Ok(4));
+            assert_eq!(leader.store(sent(1, (2, 1))), Err(MayBeLate));
+            if has_restarted {
+                leader.crash();
+                leader
+                    .shard
+                    .open_publisher(AFTER_ABORT.producer, AFTER_ABORT.epoch, true);
+            }
+            assert_eq!(leader.store(sent(3, second)), expected, "{second:?}");
+        }
     }
 }
 
