@@ -11,7 +11,6 @@ use felix_wire::{ErrorKind, Incarnation, Offset, ShardId, Version};
 use crate::error::PublishError;
 use crate::lock::lock;
 use crate::record::{IdReceipt, Receipt, StreamHash, VersionedReceipt};
-use crate::undelivered::Tally;
 
 /// Resolves when the broker has acknowledged or refused the record, or when it is clear that the outcome will stay unknown.
 ///
@@ -181,6 +180,13 @@ impl Future for VersionedAck {
     }
 }
 
+/// Learns what has become of a publisher's records. It is called under the publisher's lock.
+pub(crate) trait Outcomes: std::fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    fn add_delivered(&self, records: u32);
+    /// Only for the records whose failure no [`Ack`] reports.
+    fn add_failed(&self, records: u64, error: &PublishError);
+}
+
 /// The failed records of one shard that no [`Ack`] has reported to its user. [`Publisher::flush`](crate::Publisher::flush)
 /// reports them, so that no record fails silently. The count is never reset, because each clone of a publisher reports failures
 /// independently.
@@ -188,7 +194,7 @@ impl Future for VersionedAck {
 pub(crate) struct UnreportedFailures {
     failures: Mutex<Failures>,
     /// `None` for a requester, whose callers stop waiting before their requests fail.
-    tally: Option<Arc<Tally>>,
+    tally: Option<Arc<dyn Outcomes>>,
 }
 
 #[derive(Debug, Default)]
@@ -203,7 +209,7 @@ struct Failures {
 }
 
 impl UnreportedFailures {
-    pub(crate) fn new(tally: Option<Arc<Tally>>) -> Arc<Self> {
+    pub(crate) fn new(tally: Option<Arc<dyn Outcomes>>) -> Arc<Self> {
         Arc::new(Self {
             failures: Mutex::default(),
             tally,

@@ -25,10 +25,9 @@ use felix_wire::{
 };
 
 use crate::{
-    ack::{Ack, BatchAck, UnreportedFailures},
+    ack::{Ack, BatchAck, Outcomes, UnreportedFailures},
     error::PublishError,
     record::{self, Record, StreamHash},
-    undelivered::Tally,
 };
 use decision::Progress;
 use pacing::Pacing;
@@ -181,7 +180,7 @@ impl Outbox {
     }
 
     /// Counts what becomes of its records.
-    pub(crate) fn with_tally(mut self, tally: Option<Arc<Tally>>) -> Self {
+    pub(crate) fn with_tally(mut self, tally: Option<Arc<dyn Outcomes>>) -> Self {
         self.unreported = UnreportedFailures::new(tally);
         self
     }

@@ -190,7 +190,7 @@ impl ShardPublisher {
         let incarnation = destination.layout.metadata.incarnation;
         let outbox = Outbox::new(shard, producer, incarnation, limits)
             .with_stream(destination.stream.as_str())
-            .with_tally(destination.tally.clone())
+            .with_tally(destination.tally.clone().map(|tally| tally as _))
             .with_request_timeout(request_timeout);
         let sharing = Sharing::new(destination.layout.shards(), request_timeout.is_some());
         Self {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use felix_wire::{ErrorKind, StreamName};
 use tokio::runtime::Handle;
 
+use crate::ack::Outcomes;
 use crate::error::PublishError;
 use crate::lock::lock;
 
@@ -127,22 +128,8 @@ impl Tally {
         (self.delivered.load(Ordering::Acquire), *lock(&self.undelivered))
     }
 
-    pub(crate) fn add_delivered(&self, records: u32) {
-        self.delivered.fetch_add(records.into(), Ordering::Release);
-    }
-
     pub(crate) fn add_dropped(&self, dropped: u64, reason: &str) {
         self.add(Undelivered { dropped, unknown: 0 }, || reason.to_owned());
-    }
-
-    pub(crate) fn add_failed(&self, records: u64, error: &PublishError) {
-        let unknown = if error.kind() == ErrorKind::Unknown {
-            records
-        } else {
-            0
-        };
-        let dropped = records - unknown;
-        self.add(Undelivered { dropped, unknown }, || error.to_string());
     }
 
     fn add(&self, records: Undelivered, reason: impl FnOnce() -> String) {
@@ -150,5 +137,21 @@ impl Tally {
             self.log.add(&self.stream, records, reason);
             lock(&self.undelivered).add(records);
         }
+    }
+}
+
+impl Outcomes for Tally {
+    fn add_delivered(&self, records: u32) {
+        self.delivered.fetch_add(records.into(), Ordering::Release);
+    }
+
+    fn add_failed(&self, records: u64, error: &PublishError) {
+        let unknown = if error.kind() == ErrorKind::Unknown {
+            records
+        } else {
+            0
+        };
+        let dropped = records - unknown;
+        self.add(Undelivered { dropped, unknown }, || error.to_string());
     }
 }

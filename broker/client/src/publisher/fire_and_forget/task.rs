@@ -7,6 +7,7 @@ use felix_wire::{ErrorCode, StreamName};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::{CLOSED, Shared, backlog::Chunk};
+use crate::ack::Outcomes;
 use crate::backoff::Backoff;
 use crate::config::TIMEOUT_MAX;
 use crate::error::PublishError;
