@@ -21,7 +21,9 @@ def start(brokers: Brokers, group: ShareGroup, worker: str) -> None:
     if worker == "rust":
         group.start_program(worker, [felix_program("felix-job-worker"), worker, addresses, brokers.ca, TOPIC])
     elif worker == "python":
-        group.start_program(worker, [sys.executable, Path(__file__).with_name("felix_member.py"), worker, addresses, brokers.ca, TOPIC])
+        group.start_program(
+            worker, [sys.executable, Path(__file__).with_name("felix_member.py"), worker, addresses, brokers.ca, TOPIC]
+        )
     else:
         group.start(worker)
 

@@ -91,8 +91,8 @@ def test_a_record_that_has_timed_out_does_not_join_the_next_transaction(client: 
         producer.do("abort")
         scene.proxy.release_before(Api.PRODUCE)
         error = producer.attempt("begin", "send 2", "commit")
-    # A shard asks these for no retry, so it can only fail the transaction that the late batch has reached. After a timeout, librdkafka
-    # may raise its epoch, which keeps the late batch out.
+    # A shard asks these for no retry, so it can only fail the transaction that the late batch has reached.
+    # After a timeout, librdkafka may raise its epoch, which keeps the late batch out.
     assert client == "librdkafka" or bool(error) == (client == "kafkajs"), error
     with transactor(client, scene.proxy.bootstrap, scene.topic) as successor:
         successor.do("begin", "send 3", "commit")

@@ -76,7 +76,9 @@ class Broker(felix.testing.Broker):
 
     def ask_for_password(self, user: str, password: str, rules: list[dict[str, object]]) -> None:
         hashed = subprocess.check_output([FELIX, "hash-password"], input=password, text=True).strip()
-        self.put("authentication", {"spec": {"type": "token", "users": [{"name": user, "passwordHash": hashed}], "access": rules}})
+        self.put(
+            "authentication", {"spec": {"type": "token", "users": [{"name": user, "passwordHash": hashed}], "access": rules}}
+        )
 
     def run(self, program: str, head: str | None = None) -> str:
         """Runs a program in a process of its own, which must end cleanly. Returns what it has printed.

@@ -25,7 +25,9 @@ def _streams(broker: Broker) -> None:
 def set_in_kafka(broker: Broker, settings: dict[str, str]) -> None:
     entries = [ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET) for name, value in settings.items()]
     kafka = AdminClient({"bootstrap.servers": broker.kafka_address})
-    (altered,) = kafka.incremental_alter_configs([ConfigResource(ResourceType.GROUP, "workers", incremental_configs=entries)]).values()
+    (altered,) = kafka.incremental_alter_configs(
+        [ConfigResource(ResourceType.GROUP, "workers", incremental_configs=entries)]
+    ).values()
     altered.result()
 
 

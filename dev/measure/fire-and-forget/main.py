@@ -10,10 +10,10 @@ import time
 from pathlib import Path
 
 import felix
+from publisher import VALUE
 
 from brokers import Brokers, free_ports, running, wait_for
 from processes import Command, output_of, started
-from publisher import VALUE
 
 PAIRS = 7
 CALLS = 20_000

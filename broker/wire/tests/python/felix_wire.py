@@ -459,7 +459,9 @@ def _stuck_key(body: Fields) -> Values:
 
 
 def _configure_group(body: Fields) -> Values:
-    values: Values = {"stream name": body.stream_name(), "group name": _subscription_name(body)} | _flags(body, "resumes", "ordered")
+    values: Values = {"stream name": body.stream_name(), "group name": _subscription_name(body)} | _flags(
+        body, "resumes", "ordered"
+    )
     attempts = body.u32()
     return values | {"max attempts": attempts, "dead letters": body.stream_name() if attempts else None}
 
