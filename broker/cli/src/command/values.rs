@@ -270,21 +270,15 @@ mod tests {
         ] {
             assert_eq!(origin(time), Ok(Origin::Time(Timestamp::constant(60, 0))));
         }
+        let midnight = Timestamp::constant(86_400, 0);
+        assert_eq!(origin("1970-01-02"), Ok(Origin::Time(midnight)));
         for age in ["2d", "48H", "2 days ago"] {
             let Ok(Origin::Time(time)) = origin(age) else {
                 panic!("{age} is not a time")
             };
             assert_eq!(Timestamp::now().duration_since(time).as_hours(), 48);
         }
-        for wrong in [
-            "",
-            "-5",
-            "-5m",
-            "first",
-            "2026-05-04T12:00",
-            "2026-05-04",
-            "04/05/2026",
-        ] {
+        for wrong in ["", "-5", "-5m", "first", "2026-05-04T12:00", "04/05/2026"] {
             assert!(origin(wrong).is_err(), "{wrong}");
         }
     }

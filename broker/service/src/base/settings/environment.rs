@@ -27,7 +27,7 @@ pub(crate) const OLDER_VARIABLES: [(&str, &str); 8] = [
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
 /// The variables of the program `felix`, which is often run in the same shell as a broker.
-const CLIENT_VARIABLES: [&str; 15] = [
+const CLIENT_VARIABLES: [&str; 18] = [
     "FELIX_ADDRESS",
     "FELIX_ADMIN_API",
     "FELIX_ADMIN_API_CA",
@@ -35,6 +35,8 @@ const CLIENT_VARIABLES: [&str; 15] = [
     "FELIX_ALLOW_INCOMPLETE",
     "FELIX_CA",
     "FELIX_KEEP_ALIVE",
+    "FELIX_PASSWORD",
+    "FELIX_PASSWORD_FILE",
     "FELIX_RESTORE_EXCLUSIVE",
     "FELIX_SERVER_NAME",
     "FELIX_STORE_CA",
@@ -42,6 +44,7 @@ const CLIENT_VARIABLES: [&str; 15] = [
     "FELIX_TOKEN",
     "FELIX_TOKEN_FILE",
     "FELIX_TRANSPORT",
+    "FELIX_USERNAME",
     "FELIX_WARNINGS_FILE",
 ];
 
