@@ -148,12 +148,15 @@ def test_a_lost_broker_holds_up_no_other_shard_and_its_records_wait(tmp_path: Pa
             until(lambda: logs.counts().delivered == 1)
             cluster.brokers[2].kill()
             # Far more than the buffer passes the shards that have no leader.
+            given = 1
             while logs.counts().delivered < 4000:
+                given += 100
                 for key in range(100):
                     logs.send(bytes(1000), key=str(key))
                 time.sleep(0.02)
             cluster.brokers[2].start()
-            assert logs.close(60).unknown == 0
+            counts = logs.close(60)
+            assert (counts.delivered + counts.dropped + counts.unknown, counts.pending) == (given, 0)
 
 
 async def test_asyncio_awaits_only_the_closing(broker: Broker) -> None:

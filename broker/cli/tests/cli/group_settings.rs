@@ -163,16 +163,19 @@ async fn the_stored_sample_and_its_backup_have_the_settings_of_groups() {
     let sample = sample.canonicalize().unwrap();
     let first = Broker::start().await;
     first
-        .felix(&format!("restore file://{} payments --as jobs", sample.display()))
+        .felix(&format!("restore file://{} payments", sample.display()))
         .ends(0)
         .await;
     let backups = Backups::new();
     backups.run(&first, "backup URL", 0).await;
     let second = Broker::start().await;
-    backups.run(&second, "restore URL jobs", 0).await;
+    backups.run(&second, "restore URL payments", 0).await;
+    backups.run(&second, "restore URL payments --as drill", 0).await;
 
     let api = second.admin_api();
-    let stored = api.stream("jobs").await.unwrap().unwrap().stream.groups;
+    let copied = api.stream("drill").await.unwrap().unwrap().stream.groups;
+    assert_eq!(copied["payers"].spec.dead_letters, None);
+    let stored = api.stream("payments").await.unwrap().unwrap().stream.groups;
     assert_eq!(stored["payers"].source, GroupSource::Command);
     assert_eq!(
         json!([stored["auditors"].spec, stored["payers"].spec]),
@@ -181,7 +184,7 @@ async fn the_stored_sample_and_its_backup_have_the_settings_of_groups() {
             { "maxAttempts": 3, "backoffFirstMs": 500, "backoffMaxMs": 5000, "deadLetters": "payments-dead" },
         ])
     );
-    let groups = api.groups("jobs").await.unwrap().groups;
+    let groups = api.groups("payments").await.unwrap().groups;
     assert!(
         groups[0].shards[0].position >= 4 && groups[1].shards[0].position == 1,
         "{groups:?}"

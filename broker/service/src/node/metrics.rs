@@ -307,7 +307,9 @@ mod tests {
                 name: "billing".into(),
                 records: 3,
             }],
-            groups: vec![groups::GroupSeries::new("orders", "billing")],
+            groups: vec![
+                groups::GroupSeries::new("orders", "billing").stopped(felix_admin::StopReason::FailedJobs),
+            ],
             discards: DiscardsByGroup::new(),
             stream_series: vec![streams::StreamSeries {
                 oldest_id_age: Some(16),

@@ -39,11 +39,11 @@ pub type PendingLetter = oneshot::Receiver<Result<(), String>>;
 
 /// What becomes of a job that a member has rejected.
 pub enum Discarded {
-    /// Its dead letter is being written.
+    /// It needs a dead letter. If that cannot be written, the job comes again.
     Letter(PendingLetter),
     /// The group has no dead-letter stream, so the job is acknowledged without a copy. The caller has to log that.
     GivenUp,
-    /// Nothing new: the rejection has come too late, a letter is on its way already, or the job comes again.
+    /// Nothing new: the rejection has come too late, or a letter is on its way already.
     Unchanged,
 }
 
@@ -64,13 +64,13 @@ pub(super) fn discard(
         .current()
         .group_settings(stream, job.group.as_str());
     if let Some(topic) = named.dead_letters {
-        let letter = letter_for(context, job, topic, reject, true).0;
+        let (letter, pending) = letter_for(context, job, topic, reject, true);
         let reason = format!(
             "{} is unsuitable, or the consumer may not publish there; correct errors.deadletterqueue.topic.name",
             letter.target
         );
         outcome::fail(context, letter, &Failure::Other(reason));
-        return Ok(Discarded::Unchanged);
+        return Ok(Discarded::Letter(pending));
     }
     if !repair(context, &job, Repair::Finish)? {
         return Ok(Discarded::Unchanged);

@@ -104,6 +104,12 @@ impl GroupSeries {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn stopped(mut self, reason: StopReason) -> Self {
+        self.stopped_shards.insert(reason, 1);
+        self
+    }
+
     fn add(&mut self, group: &Group) {
         self.lag += group.lag;
         self.unacknowledged += group.unacknowledged;
