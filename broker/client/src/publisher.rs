@@ -132,6 +132,7 @@ impl PublisherBuilder {
         let layout = self.client.links().describe(&stream).await?;
         let is_counted = self.request_timeout.is_none();
         let params = PublisherParams {
+            divides_buffer: false,
             links: self.client.links().clone(),
             limits: self.limits,
             delivery_timeout: self.client.delivery_timeout(),

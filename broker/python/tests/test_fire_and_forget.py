@@ -139,6 +139,62 @@ def test_the_child_of_a_fork_gets_a_publisher_of_its_own(broker: Broker, client:
     assert stored(client, "logs") == [b"child", b"parent"]
 
 
+def test_the_threads_of_a_forked_child_share_one_publisher(broker: Broker) -> None:
+    program = """
+        import os, threading
+        logs = connect().fire_and_forget("missing")
+        if os.fork() == 0:
+            together = threading.Barrier(8)
+            threads = [threading.Thread(target=lambda: (together.wait(), logs.send("line"))) for _ in range(8)]
+            for thread in threads:
+                thread.start()
+            for thread in threads:
+                thread.join()
+            print(logs.counts().pending, flush=True)
+            os._exit(0)
+        os.wait()
+    """
+    assert broker.run(program) == "8\n"
+
+
+def test_records_need_no_key_once_a_plain_stream_replaces_a_compacted_one(broker: Broker, client: felix.Client) -> None:
+    admin = broker.admin()
+    admin.create_stream("states", stream_class="durable", compacted=True)
+    logs = client.fire_and_forget("states")
+    logs.send("state", key="a")
+    until(lambda: logs.counts().delivered == 1)
+    admin.delete_stream("states")
+    admin.create_stream("states", stream_class="durable")
+
+    def is_delivered() -> bool:
+        logs.send("line")
+        return logs.counts().delivered > 1
+
+    until(is_delivered)
+
+
+def test_the_buffer_keeps_its_size_when_the_stream_grows(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("logs", {"class": "durable"})
+    logs = client.fire_and_forget("logs", buffer_bytes=1 << 20)
+    logs.send("first")
+    until(lambda: logs.counts().delivered == 1)
+    broker.put_stream("logs", {"class": "durable", "shards": 16})
+
+    def follows() -> bool:
+        logs.send("line", key=str(time.monotonic()))
+        return any(record.shard > 0 for record in client.subscribe("logs", start="earliest", until_end=True))
+
+    until(follows)
+    until(lambda: logs.counts().pending == 0)
+    broker.kill()
+    while logs.counts().dropped < 5000:
+        for key in range(100):
+            logs.send(bytes(1000), key=str(key))
+        time.sleep(0.002)
+    assert logs.counts().pending <= 1100
+    logs.close(0)
+
+
 def test_a_lost_broker_holds_up_no_other_shard_and_its_records_wait(tmp_path: Path) -> None:
     with felix.testing.Cluster(tmp_path, program=os.environ["BROKER_PROGRAM"]) as cluster:
         cluster.admin().create_stream("logs", stream_class="durable", shards=6)

@@ -27,6 +27,8 @@ use crate::undelivered::Tally;
 pub(crate) struct PublisherParams {
     pub(crate) links: Arc<Links>,
     pub(crate) limits: Limits,
+    /// Whether the buffer of `limits` is that of all shards together.
+    pub(crate) divides_buffer: bool,
     pub(crate) delivery_timeout: Duration,
     /// For a requester, how long each request waits for its reply.
     pub(crate) request_timeout: Option<Duration>,
@@ -53,6 +55,10 @@ impl PublisherSet {
         let producer = ProducerId(rand::random());
         let window = SharedWindow::new(params.delivery_timeout);
         let shared_streams = Arc::new(SharedStreams::default());
+        let mut limits = params.limits;
+        if params.divides_buffer {
+            limits.buffer_bytes /= layout.shards().max(1) as usize;
+        }
         let mut shards = Vec::with_capacity(layout.shards() as usize);
         for (shard, route) in (0..).zip(Route::to_shards(links, &layout.metadata)) {
             let destination = Destination {
@@ -67,7 +73,7 @@ impl PublisherSet {
                 destination,
                 links.clone(),
                 route,
-                params.limits,
+                limits,
                 window.clone(),
                 shared_streams.clone(),
                 // A request that is not sent within its timeout is never sent.

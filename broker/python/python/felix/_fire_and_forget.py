@@ -1,5 +1,7 @@
 """The publisher for logs and metrics, which never blocks."""
 
+import os
+import threading
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -28,6 +30,8 @@ class BaseFireAndForget:
     def __init__(self, stream: str, buffer_bytes: int, linger: float, connection: Connection) -> None:
         self.stream = stream
         self._settings = (buffer_bytes, linger)
+        # By process, because a fork copies a lock in the state that it has.
+        self._opening: dict[int, threading.RLock] = {}
         self._open(connection)
 
     def send(
@@ -51,7 +55,9 @@ class BaseFireAndForget:
     def _own(self) -> _native.FireAndForget:
         """A log handler is usually set up before a server forks its workers. So each child gets a publisher of its own."""
         if self._connection.parts.is_inherited:
-            self._open(self._connection.again_in_background())
+            with self._opening.setdefault(os.getpid(), threading.RLock()):
+                if self._connection.parts.is_inherited:
+                    self._open(self._connection.again_in_background())
         return self._native
 
 

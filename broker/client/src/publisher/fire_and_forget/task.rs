@@ -130,6 +130,8 @@ impl Task {
     async fn send(&self, publisher: &Publisher, record: Record<'_>) -> Result<(), PublishError> {
         // The broker would refuse the other records of its batch too.
         if self.needs_keys && record.key_bytes().is_none() {
+            // The stream may have been replaced by one that is not compacted.
+            publisher.check_running()?;
             self.shared.tally.add_dropped(1, NO_KEY);
             return Ok(());
         }
@@ -175,9 +177,10 @@ impl Task {
         let params = PublisherParams {
             links: Arc::clone(client.links()),
             limits: Limits {
-                buffer_bytes: bytes_of_shards(limits.buffer_bytes) / layout.shards().max(1) as usize,
+                buffer_bytes: bytes_of_shards(limits.buffer_bytes),
                 ..*limits
             },
+            divides_buffer: true,
             delivery_timeout: TIMEOUT_MAX,
             request_timeout: None,
             tally: Some(Arc::clone(&self.shared.tally)),
