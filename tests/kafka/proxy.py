@@ -53,6 +53,16 @@ class Proxy:
         with self._lock:
             self._to_hold[api] = count
 
+    def is_holding(self) -> bool:
+        with self._lock:
+            return bool(self._holding)
+
+    def discard(self) -> None:
+        """Holds no more requests, and never delivers the held ones."""
+        with self._lock:
+            self._to_hold.clear()
+            self._holding.clear()
+
     def release(self) -> None:
         """Delivers the held requests in their order, and waits until the brokers have handled each."""
         with self._lock:

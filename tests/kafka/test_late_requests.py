@@ -7,8 +7,9 @@ from contextlib import closing
 from dataclasses import dataclass
 
 import pytest
+from confluent_kafka import KafkaException, Producer
 
-from brokers import Brokers, running
+from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import felix_program, tail
 from proxy import Api, Proxy
 from transactors import committed_offset, committed_values, transactor
@@ -97,6 +98,35 @@ def test_a_record_that_has_timed_out_does_not_join_the_next_transaction(client: 
     with transactor(client, scene.proxy.bootstrap, scene.topic) as successor:
         successor.do("begin", "send 3", "commit")
     scene.expect(*([3] if error else [2, 3]))
+
+
+@pytest.mark.parametrize("batches", [1, 3])
+def test_librdkafka_loses_no_record_and_goes_on_if_an_ack_was_lost_before_an_abort(batches: int, scene: Scene) -> None:
+    """It uses the sequence of the stored batch again, and would take the ack of a later batch for that of its first."""
+    settings = {"transactional.id": scene.topic, "batch.num.messages": 1, "linger.ms": 0}
+    producer = Producer({"bootstrap.servers": scene.proxy.bootstrap, **settings})
+    producer.init_transactions(DEADLINE_SECONDS)
+
+    def commit(*values: int) -> None:
+        producer.begin_transaction()
+        for value in values:
+            producer.produce(scene.topic, str(value))
+        producer.commit_transaction(DEADLINE_SECONDS)
+
+    commit(1)
+    scene.proxy.hold(Api.PRODUCE, math.inf)
+    producer.begin_transaction()
+    producer.produce(scene.topic, "2")
+    wait_for("the batch", scene.proxy.is_holding)
+    scene.proxy.release()
+    producer.abort_transaction(DEADLINE_SECONDS)
+    scene.proxy.discard()
+    values = range(3, 3 + batches)
+    with pytest.raises(KafkaException, match="unknown producer id|UNKNOWN_PRODUCER_ID"):
+        commit(*values)
+    producer.abort_transaction(DEADLINE_SECONDS)
+    commit(*values)
+    scene.expect(1, *values)
 
 
 @pytest.mark.parametrize("client", [*CLIENTS, "kafkajs"])

@@ -124,7 +124,7 @@ pub use state_size::StateSize;
 pub use table::{MAX_TABLE_BYTES, Table, TableChange, TableFull};
 pub use timestamp_index::TimestampIndex;
 pub use transactions::{
-    AwaitedTransaction, CACHED_PAGES, CommittedRead, CutoffFilter, Fingerprint, Isolation, Marker,
-    MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome, ReaderStart, Transaction,
-    TransactionRefusal, WaitNotices, is_aborted,
+    AwaitedTransaction, CACHED_PAGES, CommittedRead, CutoffFilter, Isolation, Marker, MarkerStep,
+    OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome, ReaderStart, Transaction, TransactionRefusal,
+    WaitNotices, is_aborted,
 };

@@ -21,6 +21,7 @@ pub(crate) const GROWN: u32 = 14;
 pub(crate) const TRANSACTIONS: u32 = 15;
 pub(crate) const INHERITED_IDS: u32 = 18;
 pub(crate) const SHARE_GROUP_SIZES: u32 = 22;
+pub(crate) const FIRST_TRANSACTIONS: u32 = 23;
 
 pub(crate) fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let mut section = Vec::new();

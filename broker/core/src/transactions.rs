@@ -17,11 +17,11 @@ use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch, Pro
 
 use crate::control::ControlState;
 use crate::ring::shrink_if_sparse;
-use crate::summary::{TRANSACTIONS, write_section};
+use crate::summary::{FIRST_TRANSACTIONS, TRANSACTIONS, write_section};
 pub use aborted::CACHED_PAGES;
 use aborted::{AbortedIndex, Span, SpanKind};
 use admission::Binding;
-pub use admission::{Fingerprint, TransactionRefusal};
+pub use admission::TransactionRefusal;
 pub use cutoff::{CutoffFilter, ReaderStart};
 pub use read::{CommittedRead, Isolation, is_aborted};
 pub(crate) use stored::{MARKER_KEY, PAGE_KEY};
@@ -30,7 +30,7 @@ pub use wait_notices::{AwaitedTransaction, WaitNotices};
 /// Bytes of memory for an open transaction: its entries in three trees whose nodes may be half empty.
 pub const OPEN_TRANSACTION_BYTES: u64 = 384;
 /// The same for an ended one, with the binding of its producer.
-const ENDED_BYTES: u64 = 368;
+const ENDED_BYTES: u64 = 400;
 /// The shard remembers the last transaction of up to this many producers after its end, so that late markers have no effect.
 const MAX_ENDED: usize = 256;
 /// Maximum number of open transactions that one control batch repeats.
@@ -255,14 +255,8 @@ impl Transactions {
     }
 
     /// Recovery has found a transactional batch. After a hole, the first marker of its transaction may be lost.
-    pub(crate) fn replay_records(
-        &mut self,
-        origin: Origin,
-        fingerprint: Fingerprint,
-        offset: Offset,
-        time: Nanos,
-    ) {
-        self.remember(origin.producer, fingerprint);
+    pub(crate) fn replay_records(&mut self, origin: Origin, checksum: u32, offset: Offset, time: Nanos) {
+        self.remember(origin.producer, checksum);
         if !self.has_hole || self.open.contains_key(&origin.producer) {
             return;
         }
@@ -396,11 +390,22 @@ impl ControlState for Transactions {
         if self.marked_to > Offset::ZERO {
             write_section(out, TRANSACTIONS, |out| stored::encode_summary(self, out));
         }
+        if self.bindings.values().any(|binding| binding.first.is_some()) {
+            write_section(out, FIRST_TRANSACTIONS, |out| {
+                stored::encode_first_transactions(self, out)
+            });
+        }
     }
 
     fn read_summary(&mut self, tag: u32, section: &[u8]) {
         if tag == TRANSACTIONS {
             *self = stored::decode_summary(section).unwrap_or_default();
+        } else if tag == FIRST_TRANSACTIONS {
+            for (producer, first) in stored::first_transactions_in(section) {
+                if self.knows(producer) {
+                    self.bindings.entry(producer).or_default().first = Some(first);
+                }
+            }
         }
     }
 

@@ -13,7 +13,8 @@ use crate::deliver_at::needed_until;
 use crate::header::{
     BatchHeader, HEADER_LEN, Origin, Stamp, append_time, attributes, base_offset, check_payload, check_stamp,
     codec, decode_header, decode_stamp, has_id, id_window, is_control, is_transactional, last_offset_delta,
-    read_header, record_count, set_transactional, uncompressed_len, write_header, write_stamp,
+    read_header, record_count, set_transactional, stored_checksum, uncompressed_len, write_header,
+    write_stamp,
 };
 use crate::ids::{Nanos, Offset};
 use crate::limits::MAX_BATCH_BYTES;
@@ -175,6 +176,11 @@ impl IncomingBatch {
             transaction_connection: Some(connection),
             ..self
         }
+    }
+
+    /// The checksum of the producer's part of the header and of the records. [`Batch::checksum`] is the same after the stamp.
+    pub fn checksum(&self) -> u32 {
+        stored_checksum(&self.bytes)
     }
 
     /// Notes that a retry may make its client hang, or store some records twice.
@@ -492,6 +498,11 @@ impl Batch {
     #[inline]
     pub fn is_transactional(&self) -> bool {
         is_transactional(&self.bytes)
+    }
+
+    /// The checksum of the producer's part of the header and of the records.
+    pub fn checksum(&self) -> u32 {
+        stored_checksum(&self.bytes)
     }
 
     /// Whether it was made by [`IncomingBatch::loss_of`]. All other control batches are dense, or an [`IncomingBatch::skip`].

@@ -286,9 +286,14 @@ pub(crate) fn decode_header(bytes: &[u8]) -> BatchHeader {
     }
 }
 
+/// The payload checksum as the header has it.
+pub(crate) fn stored_checksum(bytes: &[u8]) -> u32 {
+    read_u32(bytes, at::PAYLOAD_CHECKSUM)
+}
+
 /// Checks the payload checksum.
 pub(crate) fn check_payload(bytes: &[u8]) -> Result<(), BatchError> {
-    if read_u32(bytes, at::PAYLOAD_CHECKSUM) == payload_checksum(bytes) {
+    if stored_checksum(bytes) == payload_checksum(bytes) {
         Ok(())
     } else {
         Err(BatchError::PayloadChecksum)

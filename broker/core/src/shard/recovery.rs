@@ -11,7 +11,6 @@ use crate::history::History;
 use crate::known_ids::KnownIds;
 use crate::producers::Producers;
 use crate::summary::{IDS, INHERITED_IDS, PRODUCERS, read_section, write_section};
-use crate::transactions::Fingerprint;
 
 impl Shard {
     /// A summary of the producers, the ids and the control state, as of the synced batches.
@@ -59,12 +58,9 @@ impl Shard {
                 .replay(header.origin, header.offsets(), offset, time);
             self.ids.replay(batch.id(), batch.id_window(), offset, time);
             if batch.is_transactional() {
-                self.control.transactions.replay_records(
-                    header.origin,
-                    Fingerprint::of(&header),
-                    offset,
-                    time,
-                );
+                self.control
+                    .transactions
+                    .replay_records(header.origin, batch.checksum(), offset, time);
             }
         }
     }

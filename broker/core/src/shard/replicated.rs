@@ -15,7 +15,6 @@ use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Forgotten, Producers};
 use crate::state_size::StateSize;
 use crate::summary::{FORGOTTEN, IDS, INHERITED_IDS, PRODUCERS, read_section, write_section};
-use crate::transactions::Fingerprint;
 
 /// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
 #[derive(Clone, Debug)]
@@ -34,8 +33,8 @@ pub enum StateUpdate {
         id: Option<IdHash>,
         /// How many ids the shard remembers from here on.
         id_window: IdWindow,
-        /// Set if the records belong to a transaction.
-        transactional: Option<Fingerprint>,
+        /// The checksum of the batch, if the records belong to a transaction.
+        transactional: Option<u32>,
     },
     /// A control batch.
     Control(Batch),
@@ -55,7 +54,7 @@ impl StateUpdate {
             time: batch.append_time(),
             id: batch.id(),
             id_window: batch.id_window(),
-            transactional: batch.is_transactional().then(|| Fingerprint::of(&header)),
+            transactional: batch.is_transactional().then(|| batch.checksum()),
         }
     }
 }
@@ -117,10 +116,10 @@ impl ReplicatedState {
             } => {
                 self.producers.replay(origin, records, offset, time);
                 self.ids.replay(id, id_window, offset, time);
-                if let Some(fingerprint) = transactional {
+                if let Some(checksum) = transactional {
                     self.control
                         .transactions
-                        .replay_records(origin, fingerprint, offset, time);
+                        .replay_records(origin, checksum, offset, time);
                 }
             }
             // Records were lost, and any producer may have stored something there. Committed offsets stay before the loss, so that

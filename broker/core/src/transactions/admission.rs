@@ -6,19 +6,17 @@
 //! reads the responses there sends it again, which binds the producer to that connection.
 //!
 //! A client with [unsafe retries](IncomingBatch::with_unsafe_retries) is bound without that. If its first batch was the late one, its own
-//! then looks like a duplicate. But it has another [`Fingerprint`], so the transaction fails. All replicas remember those.
+//! then looks like a duplicate. But it has another checksum, so the transaction fails. All replicas remember those.
 
-use core::hash::{Hash, Hasher};
 use core::ops::Range;
 
-use felix_wire::{BatchHeader, ErrorCode, IncomingBatch, ProducerId, Refusal, Sequence};
-use siphasher::sip::SipHasher13;
+use felix_wire::{ErrorCode, IncomingBatch, ProducerId, Refusal, Sequence};
 
 use super::{State, Transactions};
 use crate::producers::{Producers, Verdict};
 
 /// Kafka's clients have at most this many batches of a partition in flight.
-const MAX_IN_FLIGHT: usize = 5;
+pub(super) const MAX_IN_FLIGHT: usize = 5;
 
 /// Why a batch is not stored in its producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,27 +39,16 @@ pub(super) struct Binding {
     awaited: Option<u64>,
     /// The sequences at which the batches begin that were refused there.
     refused: Range<u64>,
-    /// Those of the latest batches, newest first.
-    fingerprints: [Fingerprint; MAX_IN_FLIGHT],
+    /// All replicas know this.
+    pub(super) first: Option<FirstTransaction>,
 }
 
-/// Tells the retry of a batch from another batch with the same sequence: by their sizes and timestamps.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Fingerprint(u32);
-
-impl Fingerprint {
-    pub(crate) fn of(header: &BatchHeader) -> Self {
-        let mut hasher = SipHasher13::new();
-        let times = (header.first_timestamp.0, header.max_timestamp.0);
-        (
-            header.origin.sequence.0,
-            header.record_count,
-            header.uncompressed_len,
-            times,
-        )
-            .hash(&mut hasher);
-        Self(hasher.finish() as u32)
-    }
+/// The first transaction with batches since an abort. Only that one can have taken a late batch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FirstTransaction {
+    pub(super) number: u64,
+    /// Those of its latest batches, newest first. They tell a retry from another batch with the same sequence.
+    pub(super) checksums: [u32; MAX_IN_FLIGHT],
 }
 
 impl Binding {
@@ -86,17 +73,26 @@ impl Binding {
         TransactionRefusal::MayBeLate
     }
 
-    fn remember(&mut self, fingerprint: Fingerprint) {
-        if !self.fingerprints.contains(&fingerprint) {
-            self.fingerprints.rotate_right(1);
-            self.fingerprints[0] = fingerprint;
+    fn remember(&mut self, number: u64, checksum: u32) {
+        let checksums = [checksum; MAX_IN_FLIGHT];
+        let first = self.first.get_or_insert(FirstTransaction { number, checksums });
+        if first.number == number && !first.checksums.contains(&checksum) {
+            first.checksums.rotate_right(1);
+            first.checksums[0] = checksum;
         }
     }
 
-    /// Checks a batch of a client with unsafe retries, on its newest connection.
+    /// Whether a client with unsafe retries may send on this connection without one.
+    fn is_newest(&self, connection: u64) -> bool {
+        // librdkafka takes the ack of a batch for that of an earlier one whose retry is awaited.
+        self.awaited != Some(connection) && self.connection.is_none_or(|bound| bound <= connection)
+    }
+
+    /// Checks a batch of such a client, in the transaction with this number.
     fn check_without_retry(
         &mut self,
         connection: u64,
+        number: u64,
         batch: &IncomingBatch,
         producers: &mut Producers,
     ) -> Result<Verdict, TransactionRefusal> {
@@ -105,10 +101,11 @@ impl Binding {
             None => begin_at(batch, producers),
             Some(_) => producers.check_sequence(header.origin, header.offsets()),
         };
-        let fingerprint = Fingerprint::of(header);
+        let is_other =
+            |first: FirstTransaction| first.number == number && !first.checksums.contains(&batch.checksum());
         match verdict {
-            Verdict::Next => self.remember(fingerprint),
-            Verdict::Duplicate(_) if !self.fingerprints.contains(&fingerprint) => {
+            Verdict::Next => self.remember(number, batch.checksum()),
+            Verdict::Duplicate(_) if self.first.is_some_and(is_other) => {
                 return Err(TransactionRefusal::CannotCommit);
             }
             Verdict::Duplicate(_) | Verdict::Refuse(_) | Verdict::KnownId(_) => {}
@@ -174,8 +171,8 @@ impl Transactions {
         if !follows_abort {
             return Ok(verdict);
         }
-        if batch.has_unsafe_retries() && binding.connection.is_none_or(|bound| bound <= connection) {
-            return binding.check_without_retry(connection, batch, producers);
+        if batch.has_unsafe_retries() && binding.is_newest(connection) {
+            return binding.check_without_retry(connection, entry.transaction.number, batch, producers);
         }
         if binding.connection != Some(connection) {
             binding.require_retry(connection, origin.sequence)?;
@@ -193,12 +190,11 @@ impl Transactions {
     }
 
     /// A replica or a recovery has found a batch, which a client may repeat at this shard once it leads.
-    pub(super) fn remember(&mut self, producer: ProducerId, fingerprint: Fingerprint) {
-        if self
-            .latest(producer)
-            .is_some_and(|entry| entry.transaction.follows_abort)
-        {
-            self.bindings.entry(producer).or_default().remember(fingerprint);
+    pub(super) fn remember(&mut self, producer: ProducerId, checksum: u32) {
+        let latest = self.latest(producer).map(|entry| entry.transaction);
+        if let Some(transaction) = latest.filter(|transaction| transaction.follows_abort) {
+            let binding = self.bindings.entry(producer).or_default();
+            binding.remember(transaction.number, checksum);
         }
     }
 

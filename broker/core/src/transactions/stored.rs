@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut};
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, ProducerEpoch, ProducerId};
 
 use super::aborted::{Span, SpanKind};
+use super::admission::{FirstTransaction, MAX_IN_FLIGHT};
 use super::{Entry, State, Transaction, Transactions};
 
 pub(crate) const MARKER_KEY: &[u8] = b"transactions";
@@ -159,6 +160,32 @@ pub(super) fn encode_summary(transactions: &Transactions, out: &mut Vec<u8>) {
     for span in transactions.aborted.spans() {
         span.encode(out);
     }
+}
+
+pub(super) fn encode_first_transactions(transactions: &Transactions, out: &mut Vec<u8>) {
+    for (producer, binding) in &transactions.bindings {
+        if let Some(first) = binding.first {
+            out.put_u128_le(producer.0);
+            out.put_u64_le(first.number);
+            for checksum in first.checksums {
+                out.put_u32_le(checksum);
+            }
+        }
+    }
+}
+
+pub(super) fn first_transactions_in(
+    mut section: &[u8],
+) -> impl Iterator<Item = (ProducerId, FirstTransaction)> {
+    iter::from_fn(move || {
+        let producer = ProducerId(section.try_get_u128_le().ok()?);
+        let number = section.try_get_u64_le().ok()?;
+        let mut checksums = [0; MAX_IN_FLIGHT];
+        for checksum in &mut checksums {
+            *checksum = section.try_get_u32_le().ok()?;
+        }
+        Some((producer, FirstTransaction { number, checksums }))
+    })
 }
 
 pub(super) fn decode_summary(mut section: &[u8]) -> Option<Transactions> {

@@ -1,10 +1,11 @@
 //! A marker or a batch that comes late does not act on another transaction.
 
+use bytes::BytesMut;
 use felix_core::{
     Marker, Transaction,
     TransactionRefusal::{CannotCommit, MayBeLate, NotInTransaction},
 };
-use felix_wire::{ErrorCode, ProducerEpoch, Reached};
+use felix_wire::{BatchBuilder, ErrorCode, IncomingBatch, Nanos, ProducerEpoch, Reached};
 
 use super::leader::{ABORT, COMMIT, Leader, transaction};
 use crate::support::{batch, origin};
@@ -86,7 +87,7 @@ fn only_a_gap_that_the_shard_has_caused_is_retried() {
 fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have_been_late() {
     // The sequence and the value's length of the batch on a newer connection.
     for (second, expected) in [((2, 1), Ok(5)), ((1, 1), Ok(4)), ((1, 2), Err(CannotCommit))] {
-        for has_restarted in [false, true] {
+        for (has_restarted, has_summary) in [(false, false), (true, false), (true, true)] {
             let mut leader = Leader::new(Reached::Synced);
             leader.run(transaction(1, 1), ABORT);
             leader.mark(AFTER_ABORT, Marker::Begin);
@@ -96,6 +97,9 @@ fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have
             };
             assert_eq!(leader.store(sent(2, (1, 1))), Ok(4));
             assert_eq!(leader.store(sent(1, (2, 1))), Err(MayBeLate));
+            if has_summary {
+                leader.summarize();
+            }
             if has_restarted {
                 leader.crash();
                 leader
@@ -105,6 +109,62 @@ fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have
             assert_eq!(leader.store(sent(3, second)), expected, "{second:?}");
         }
     }
+}
+
+/// A batch of one record at this sequence, from a client with unsafe retries.
+fn unsafe_batch(connection: u64, sequence: u64, value: &[u8]) -> IncomingBatch {
+    let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
+    builder.push(Nanos(0), None, [].into_iter(), value).unwrap();
+    let sealed = builder.seal(origin(1, 0, sequence)).unwrap();
+    let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
+    batch.in_transaction(connection).with_unsafe_retries()
+}
+
+fn after_an_abort() -> Leader {
+    let mut leader = Leader::new(Reached::Synced);
+    leader.run(transaction(1, 1), ABORT);
+    leader.mark(AFTER_ABORT, Marker::Begin);
+    leader
+}
+
+#[test]
+fn no_batch_is_acknowledged_behind_one_that_uses_an_aborted_sequence_again() {
+    let mut leader = after_an_abort();
+    let acks = [0, 1].map(|sequence| leader.store(unsafe_batch(2, sequence, b"new")));
+    assert_eq!(acks, [Err(MayBeLate), Err(MayBeLate)]);
+}
+
+#[test]
+fn only_the_first_transaction_after_an_abort_compares_the_records_of_a_duplicate() {
+    let mut leader = after_an_abort();
+    leader.store(unsafe_batch(1, 1, b"paid=1")).unwrap();
+    assert_eq!(leader.store(unsafe_batch(2, 1, b"paid=0")), Err(CannotCommit));
+
+    // kafkajs gives the records of a retry new timestamps.
+    leader.mark(AFTER_ABORT, COMMIT);
+    leader.mark(
+        Transaction {
+            number: 3,
+            ..AFTER_ABORT
+        },
+        Marker::Begin,
+    );
+    let stored = leader.store(unsafe_batch(2, 2, b"first try")).unwrap();
+    assert_eq!(leader.store(unsafe_batch(3, 2, b"other try")), Ok(stored));
+}
+
+#[test]
+fn the_stored_summary_knows_the_batches_of_the_first_transaction() {
+    let mut leader = after_an_abort();
+    leader.store(unsafe_batch(1, 1, b"paid=1")).unwrap();
+    leader.summarize();
+    leader.summary.0 = include_bytes!("../../../../tests/released/first-transaction-1/summary").to_vec();
+    leader.crash();
+    leader
+        .shard
+        .open_publisher(AFTER_ABORT.producer, AFTER_ABORT.epoch, true);
+    let acks = [b"paid=1", b"paid=0"].map(|value| leader.store(unsafe_batch(2, 1, value)));
+    assert_eq!(acks, [Ok(4), Err(CannotCommit)]);
 }
 
 #[test]

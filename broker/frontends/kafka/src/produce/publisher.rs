@@ -12,7 +12,9 @@ use felix_broker_service::{
 };
 use felix_core::TransactionRefusal;
 use felix_kafka_protocol::{
-    ErrorCode, Producer, RecordBatch, Refusal, messages::produce::ProducePartition, widen_sequence,
+    ErrorCode, Producer, RecordBatch, Refusal,
+    messages::{api_versions::Software, produce::ProducePartition},
+    widen_sequence,
 };
 use felix_wire::{
     Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
@@ -139,6 +141,7 @@ pub(super) struct Publisher {
     pub(super) inner: ShardPublisher,
     /// Kafka's id and epoch of an idempotent producer.
     named: Option<(u64, u16)>,
+    software: Software,
     _permit: Permit,
 }
 
@@ -169,6 +172,7 @@ impl Publisher {
             partition,
             inner,
             named: producer.map(|producer| (producer.id, producer.epoch)),
+            software: client.peer.software,
             _permit: permit,
         })
     }
@@ -251,6 +255,11 @@ impl Sent {
                     "the batch is not part of an open transaction of its producer in this partition";
                 Refusal::new(ErrorCode::InvalidTxnState, message)
             }
+            // librdkafka never commits after this error. Its abort then raises the epoch, which keeps all former batches out.
+            TransactionRefusal::MayBeLate | TransactionRefusal::CannotCommit if self.is_from_librdkafka() => {
+                let message = "the batch cannot be told from one of an aborted transaction, or the log is damaged; abort, and begin anew";
+                Refusal::new(ErrorCode::UnknownProducerId, message)
+            }
             TransactionRefusal::MayBeLate => Refusal::new(
                 retry,
                 "the batch may belong to an aborted transaction; send it again",
@@ -274,11 +283,17 @@ impl Sent {
 
     /// Takes the error of [`Self::acknowledged`].
     pub(super) fn classify(&self, refusal: Refusal) -> BatchError {
-        if self.batch.transaction_refusal() == Some(TransactionRefusal::MayBeLate) {
-            BatchError::MayBeLate(refusal)
-        } else {
-            BatchError::Refused(refusal)
+        match self.batch.transaction_refusal() {
+            Some(TransactionRefusal::MayBeLate) => BatchError::MayBeLate(refusal),
+            Some(TransactionRefusal::CannotCommit) if self.is_from_librdkafka() => {
+                BatchError::MayBeLate(refusal)
+            }
+            Some(_) | None => BatchError::Refused(refusal),
         }
+    }
+
+    fn is_from_librdkafka(&self) -> bool {
+        self.publisher.software == Software::Librdkafka
     }
 
     pub(super) fn log_start_offset(&self) -> i64 {

@@ -15,7 +15,7 @@ pub(super) const IN_FLIGHT: Duration = Duration::from_secs(5);
 pub(super) enum BatchError {
     /// It may only be stored after one that was refused.
     BehindRefusedBatch,
-    /// Its shard asks for a retry after an abort, and itself has the batches behind it retried.
+    /// Its shard asks for a retry or an abort, and itself deals with the batches behind it.
     MayBeLate(Refusal),
     Refused(Refusal),
 }
