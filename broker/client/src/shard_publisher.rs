@@ -414,10 +414,6 @@ impl ShardPublisher {
         self.unlock_and_wake(state);
     }
 
-    pub(crate) fn stop_reason(&self) -> Option<PublishError> {
-        self.lock().stopped.clone()
-    }
-
     /// Fails all batches in the outbox. The publisher continues, and later records may be stored.
     fn give_up_all(&self, error: PublishError) {
         let mut state = self.lock();

@@ -140,9 +140,10 @@ def test_the_child_of_a_fork_gets_a_publisher_of_its_own(broker: Broker, client:
 
 
 def test_the_threads_of_a_forked_child_share_one_publisher(broker: Broker) -> None:
+    broker.put_stream("logs", {"class": "durable"})
     program = """
         import os, threading
-        logs = connect().fire_and_forget("missing")
+        logs = connect().fire_and_forget("logs")
         if os.fork() == 0:
             together = threading.Barrier(8)
             threads = [threading.Thread(target=lambda: (together.wait(), logs.send("line"))) for _ in range(8)]
@@ -150,7 +151,7 @@ def test_the_threads_of_a_forked_child_share_one_publisher(broker: Broker) -> No
                 thread.start()
             for thread in threads:
                 thread.join()
-            print(logs.counts().pending, flush=True)
+            print(logs.close(60).delivered, flush=True)
             os._exit(0)
         os.wait()
     """

@@ -12,12 +12,6 @@ impl Publisher {
         own.is_ok_and(ShardPublisher::is_unavailable) && all.any(|shard| !shard.is_unavailable())
     }
 
-    /// Fails if the publisher has stopped for good, as after the deletion of its stream.
-    pub(super) fn check_running(&self) -> Result<(), crate::error::PublishError> {
-        let first = self.newest().shards.first();
-        first.and_then(|shard| shard.stop_reason()).map_or(Ok(()), Err)
-    }
-
     /// The shards that this publisher cannot reach, in ascending order; see [`Client::state`](crate::Client::state).
     pub fn unreachable_shards(&self) -> Vec<u32> {
         let Some(first) = self.inner.first.shards.first() else {

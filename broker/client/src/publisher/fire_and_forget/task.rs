@@ -108,6 +108,8 @@ impl Task {
         let mut headers = Vec::new();
         while self.unsent > 0 {
             self.until_ready().await;
+            // A publisher outlasts the deletion of its stream, and the next one may be of another kind.
+            self.needs_keys = self.publisher.as_ref().is_some_and(Publisher::is_compacted);
             while self.unsent > 0
                 && let Some(publisher) = &self.publisher
             {
@@ -130,8 +132,6 @@ impl Task {
     async fn send(&self, publisher: &Publisher, record: Record<'_>) -> Result<(), PublishError> {
         // The broker would refuse the other records of its batch too.
         if self.needs_keys && record.key_bytes().is_none() {
-            // The stream may have been replaced by one that is not compacted.
-            publisher.check_running()?;
             self.shared.tally.add_dropped(1, NO_KEY);
             return Ok(());
         }
@@ -166,7 +166,6 @@ impl Task {
             }
         };
         let publisher = wait.warning_meanwhile(attempts).await;
-        self.needs_keys = publisher.is_compacted();
         self.publisher = Some(publisher);
     }
 
