@@ -10,6 +10,8 @@ from clients import PADDED_BYTES, SHARDS, Driver
 from test_clients import OTHERS, QUICK, expect_records
 
 CODECS = ["gzip", "snappy", "lz4", "zstd"]
+# kafkajs needs packages for the others, and Node.js 20 has no zstd.
+FEWER_CODECS = {"kafkajs": CODECS[:1], "platformatic-1": CODECS[:3]}
 RECORDS_PER_CODEC = 200
 
 
@@ -27,7 +29,7 @@ def test_batches_stay_compressed(client: str, brokers: Brokers, tmp_path: Path) 
     topic = f"compressed-{client}"
     brokers.create_stream(topic, {"class": "durable", "shards": SHARDS, "partitioner": "kafka", "compression": "zstd"})
     driver = Driver(client, brokers, topic)
-    codecs = ["gzip"] if client == "kafkajs" else CODECS
+    codecs = FEWER_CODECS.get(client, CODECS)
     decompressed = total(brokers, "felix_kafka_decompressed_batches_total")
     for index, codec in enumerate(codecs):
         driver.produce_compressed(range(index * RECORDS_PER_CODEC, (index + 1) * RECORDS_PER_CODEC), codec)
