@@ -15,7 +15,9 @@ def show(*words: object) -> None:
 
 
 def fail(gap: felix.Gap) -> None:
-    sys.exit(f"{name}: {gap}")
+    """A restore tells each group of the records that may have come after the backup."""
+    if "IS_RESTORED" not in os.environ:
+        sys.exit(f"{name}: {gap}")
 
 
 accepted = set()

@@ -45,7 +45,9 @@ def finish(brokers: Brokers, group: ShareGroup, good: list[str], bad: list[str])
 
 
 @pytest.mark.parametrize("first", WORKERS)
-def test_each_job_is_done_or_a_dead_letter(first: str, tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_each_job_is_done_or_a_dead_letter(
+    first: str, tmp_path: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     good: list[str] = []
     bad: list[str] = []
     (tmp_path / "store").mkdir()
@@ -77,6 +79,7 @@ def test_each_job_is_done_or_a_dead_letter(first: str, tmp_path: Path, capfd: py
             for stream in (TOPIC, DEAD):
                 felix(brokers, "streams", "delete", stream, "--yes")
             felix(brokers, "restore", store)
+            monkeypatch.setenv("IS_RESTORED", "1")
             for worker in (first, *set(WORKERS) - {first}):
                 start(brokers, group, worker)
             letters = finish(brokers, group, good, bad)

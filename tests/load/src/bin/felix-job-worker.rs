@@ -1,6 +1,6 @@
 //! A member of a group in Rust, with the behaviour and the output of `tests/kafka/share_workers.py`. It gives its group no settings.
 //!
-//! Its command line is NAME ADDRESSES CA STREAM, and the group is named like the stream.
+//! Its command line is NAME ADDRESSES CA STREAM, and the group is named like the stream. A gap ends it, unless `IS_RESTORED` is set.
 
 use std::{
     env,
@@ -26,6 +26,7 @@ async fn main() -> Result<()> {
         };
         match event {
             Some(GroupEvent::Job(job)) => handle(&name, job)?,
+            Some(GroupEvent::Gap(_)) if env::var_os("IS_RESTORED").is_some() => {}
             Some(GroupEvent::Gap(gap)) => bail!("{gap}"),
             None => return Ok(member.close().await?),
         }
