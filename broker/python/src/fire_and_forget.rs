@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_client::Counts;
+use felix_client::{Counts, Record};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 
@@ -17,14 +17,26 @@ impl FireAndForget {
     pub(crate) fn new(publisher: felix_client::FireAndForget, engine: &Arc<Engine>) -> Self {
         Self(Local::new(publisher, engine))
     }
+
+    fn send_record(&self, record: &Record<'_>) -> PyResult<()> {
+        let (publisher, _) = self.0.get()?;
+        let sent = publisher.send(record);
+        sent.map_err(|error| PyValueError::new_err(error.to_string()))
+    }
 }
 
 #[pymethods]
 impl FireAndForget {
     fn send(&self, record: Outgoing) -> PyResult<()> {
-        let (publisher, _) = self.0.get()?;
-        let sent = publisher.send(&borrowed(&record));
-        sent.map_err(|error| PyValueError::new_err(error.to_string()))
+        self.send_record(&borrowed(&record))
+    }
+
+    fn send_value(&self, value: &[u8], key: Option<&[u8]>) -> PyResult<()> {
+        let record = Record::new(value);
+        self.send_record(&match key {
+            Some(key) => record.key(key),
+            None => record,
+        })
     }
 
     fn counts(&self) -> PyResult<Fields> {

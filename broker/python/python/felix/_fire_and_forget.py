@@ -38,11 +38,15 @@ class BaseFireAndForget:
         self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
     ) -> None:
         """Buffers a record, or drops it if the buffer is full or the publisher is closed. It raises only for a wrong argument."""
-        record = check.record(value, key, headers, timestamp)
         try:
-            self._native.send(record)
+            if headers or timestamp is not None:
+                self._native.send(check.record(value, key, headers, timestamp))
+            else:
+                # Building and unpacking a whole record would take a third of the call.
+                value = value if type(value) is bytes else check.data("value", value)
+                self._native.send_value(value, None if key is None else check.data("key", key))
         except ForkError:
-            self._own().send(record)
+            self._own().send(check.record(value, key, headers, timestamp))
 
     def counts(self) -> Counts:
         """What has become of its records so far."""
