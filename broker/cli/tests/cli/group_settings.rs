@@ -161,14 +161,16 @@ async fn the_groups_of_a_streams_owner_are_not_changed_by_commands() {
 async fn the_stored_sample_and_its_backup_have_the_settings_of_groups() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-group-settings");
     let sample = sample.canonicalize().unwrap();
-    let first = Broker::start().await;
+    let (first, second) = (Broker::start().await, Broker::start().await);
+    for broker in [&first, &second] {
+        broker.felix("streams delete payments --yes").ends(0).await;
+    }
     first
         .felix(&format!("restore file://{} payments", sample.display()))
         .ends(0)
         .await;
     let backups = Backups::new();
     backups.run(&first, "backup URL", 0).await;
-    let second = Broker::start().await;
     backups.run(&second, "restore URL payments", 0).await;
     backups.run(&second, "restore URL payments --as drill", 0).await;
 
