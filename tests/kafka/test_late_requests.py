@@ -122,7 +122,7 @@ def test_librdkafka_loses_no_record_and_goes_on_if_an_ack_was_lost_before_an_abo
     producer.abort_transaction(DEADLINE_SECONDS)
     scene.proxy.discard()
     values = range(3, 3 + batches)
-    with pytest.raises(KafkaException, match="unknown producer id|UNKNOWN_PRODUCER_ID"):
+    with pytest.raises(KafkaException, match="unknown producer id"):
         commit(*values)
     producer.abort_transaction(DEADLINE_SECONDS)
     commit(*values)
