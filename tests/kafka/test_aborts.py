@@ -8,8 +8,9 @@ import time
 import uuid
 
 import pytest
+from confluent_kafka import Producer
 
-from brokers import Brokers, wait_for
+from brokers import DEADLINE_SECONDS, Brokers, wait_for
 from clients import PLATFORMATIC, SHARDS, tail
 from transactors import PRODUCERS, librdkafka_and, transactor
 
@@ -44,6 +45,25 @@ def abort_often(client: str, brokers: Brokers, topic: str, token: str = "") -> N
 @pytest.mark.parametrize("client", librdkafka_and(*PRODUCERS, *PLATFORMATIC))
 def test_aborts_without_a_login(client: str, brokers: Brokers, topic: str) -> None:
     abort_often(client, brokers, topic)
+
+
+def test_no_batch_of_librdkafka_overtakes_one_that_a_rate_limit_has_refused(brokers: Brokers) -> None:
+    topic = f"throttled-{uuid.uuid4()}"
+    brokers.create_stream(topic, {"class": "durable", "publishBytesPerSecond": 100_000})
+    connection = {"bootstrap.servers": brokers.bootstrap(), "security.protocol": "SSL", "ssl.ca.location": str(brokers.ca)}
+    producer = Producer({**connection, "transactional.id": topic, "batch.num.messages": 1, "request.timeout.ms": 1000})
+    producer.init_transactions(DEADLINE_SECONDS)
+    producer.begin_transaction()
+    # This uses up the limit for longer than a request waits.
+    producer.produce(topic, bytes(350_000))
+    producer.flush(DEADLINE_SECONDS)
+    producer.abort_transaction(DEADLINE_SECONDS)
+    values = list("12345")
+    producer.begin_transaction()
+    for value in values:
+        producer.produce(topic, value)
+    producer.commit_transaction(DEADLINE_SECONDS)
+    assert [record["value"] for record in wait_for("the commit", lambda: tail(brokers, topic))] == values
 
 
 @pytest.mark.long

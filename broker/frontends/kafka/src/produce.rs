@@ -1,6 +1,7 @@
 //! Produce. The batches of a request go to their shards at once, and its response waits for their acks.
 
 mod adoption;
+mod order;
 mod payloads;
 mod publisher;
 mod refusals;
@@ -17,9 +18,10 @@ use felix_broker_service::{
 };
 use felix_catalogue::Partitioner;
 use felix_kafka_protocol::{
-    ApiKey, BatchLimits, Converted, ErrorCode, RecordBatch, Refusal,
+    ApiKey, BatchLimits, Converted, ErrorCode, Producer, RecordBatch, Refusal,
     messages::{
         Topic,
+        api_versions::Software,
         produce::{FIRST_SERVED_VERSION, ProducePartition, ProduceRequest, ProduceResponse, Produced},
     },
 };
@@ -30,6 +32,7 @@ use super::{
     client::Client, closed::Closed, context::KafkaContext, output::Response, request::Request,
     topics::settings::batch_limits,
 };
+use adoption::PartitionKey;
 use payloads::batch_to_store;
 use publisher::{PUBLISHER_BYTES, Publisher, Sent};
 use refusals::BatchError;
@@ -84,7 +87,7 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
                 deadline,
             };
             let sent = match check_request(client, request.header.version, acks) {
-                Ok(()) => offer.send(&batch).await,
+                Ok(()) => offer.send_in_order(&batch).await?,
                 Err(refusal) => Err(refusal.into()),
             };
             if let Err(BatchError::Refused(refusal)) = &sent {
@@ -143,6 +146,32 @@ struct Offer<'a> {
 }
 
 impl Offer<'_> {
+    /// See [`order`].
+    async fn send_in_order(self, batch: &ProducePartition) -> Result<Result<Sent, BatchError>, Closed> {
+        if self.client.peer.software != Software::Librdkafka {
+            return Ok(self.send(batch).await);
+        }
+        let (refused, key) = (
+            &self.client.publishers.refused,
+            PartitionKey::new(self.topic, batch.index),
+        );
+        let follows_refusal = refused.lock().has(key);
+        let overtakes = follows_refusal
+            && transactional_producer(batch)
+                .is_some_and(|producer| refused.lock().take_overtaken(key, producer));
+        let sent = if overtakes {
+            Err(BatchError::BehindRefusedBatch)
+        } else {
+            self.send(batch).await
+        };
+        if sent.is_err()
+            && let Some(producer) = transactional_producer(batch)
+        {
+            refused.lock().record(key, producer)?;
+        }
+        Ok(sent)
+    }
+
     async fn send(self, batch: &ProducePartition) -> Result<Sent, BatchError> {
         let publishers = &self.client.publishers;
         let found = self.find_publisher(batch).await;
@@ -272,6 +301,11 @@ impl Offer<'_> {
             self.client.context.warn(refusal.code.name(), message);
         }
     }
+}
+
+fn transactional_producer(batch: &ProducePartition) -> Option<Producer> {
+    let batch = RecordBatch::check(&batch.records).ok()?;
+    batch.producer().filter(|_| batch.is_transactional())
 }
 
 /// Waits until subscriptions, the log and the memory budget admit a batch. It is not decompressed before that.

@@ -12,7 +12,7 @@ use super::refusals::IN_FLIGHT;
 const MAX_WAITING: usize = 32;
 
 /// A partition as its client names it, so the key outlasts a deletion of the topic.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct PartitionKey(u64);
 
 impl PartitionKey {

@@ -25,6 +25,7 @@ use tokio::{time, time::Instant};
 
 use super::{
     adoption::{Order, PartitionKey, PendingAdoptions},
+    order::RefusedBatches,
     refusals::BatchError,
 };
 use crate::{
@@ -41,6 +42,7 @@ pub(crate) struct Publishers {
     /// The id of a producer without idempotence. A new id for each publisher would make the shards forget other producers.
     unnamed: ProducerId,
     adoptions: Mutex<PendingAdoptions>,
+    pub(super) refused: Mutex<RefusedBatches>,
 }
 
 impl Publishers {
@@ -49,6 +51,7 @@ impl Publishers {
             open: Cache::new(OWN_PUBLISHERS, PUBLISHER_BYTES),
             unnamed: ProducerId(rand::random()),
             adoptions: Mutex::default(),
+            refused: Mutex::default(),
         }
     }
 
