@@ -40,12 +40,12 @@ pub(super) struct Binding {
     /// The sequences at which the batches begin that were refused there.
     refused: Range<u64>,
     /// All replicas know this.
-    pub(super) first: Option<FirstTransaction>,
+    pub(super) first: Option<FirstTransactionAfterAbort>,
 }
 
 /// The first transaction with batches since an abort. Only that one can have taken a late batch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FirstTransaction {
+pub(super) struct FirstTransactionAfterAbort {
     pub(super) number: u64,
     /// Those of its latest batches, newest first. They tell a retry from another batch with the same sequence.
     pub(super) checksums: [u32; MAX_IN_FLIGHT],
@@ -75,7 +75,9 @@ impl Binding {
 
     fn remember(&mut self, number: u64, checksum: u32) {
         let checksums = [checksum; MAX_IN_FLIGHT];
-        let first = self.first.get_or_insert(FirstTransaction { number, checksums });
+        let first = self
+            .first
+            .get_or_insert(FirstTransactionAfterAbort { number, checksums });
         if first.number == number && !first.checksums.contains(&checksum) {
             first.checksums.rotate_right(1);
             first.checksums[0] = checksum;
@@ -88,21 +90,22 @@ impl Binding {
         self.awaited != Some(connection) && self.connection.is_none_or(|bound| bound <= connection)
     }
 
-    /// Checks a batch of such a client, in the transaction with this number.
+    /// Checks a batch of such a client, in the transaction with this number. `verdict` is that of its sequence alone.
     fn check_without_retry(
         &mut self,
         connection: u64,
         number: u64,
+        verdict: Verdict,
         batch: &IncomingBatch,
         producers: &mut Producers,
     ) -> Result<Verdict, TransactionRefusal> {
-        let header = batch.header();
         let verdict = match self.connection.replace(connection) {
             None => begin_at(batch, producers),
-            Some(_) => producers.check_sequence(header.origin, header.offsets()),
+            Some(_) => verdict,
         };
-        let is_other =
-            |first: FirstTransaction| first.number == number && !first.checksums.contains(&batch.checksum());
+        let is_other = |first: FirstTransactionAfterAbort| {
+            first.number == number && !first.checksums.contains(&batch.checksum())
+        };
         match verdict {
             Verdict::Next => self.remember(number, batch.checksum()),
             Verdict::Duplicate(_) if self.first.is_some_and(is_other) => {
@@ -172,7 +175,13 @@ impl Transactions {
             return Ok(verdict);
         }
         if batch.has_unsafe_retries() && binding.is_newest(connection) {
-            return binding.check_without_retry(connection, entry.transaction.number, batch, producers);
+            return binding.check_without_retry(
+                connection,
+                entry.transaction.number,
+                verdict,
+                batch,
+                producers,
+            );
         }
         if binding.connection != Some(connection) {
             binding.require_retry(connection, origin.sequence)?;

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut};
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, ProducerEpoch, ProducerId};
 
 use super::aborted::{Span, SpanKind};
-use super::admission::{FirstTransaction, MAX_IN_FLIGHT};
+use super::admission::{FirstTransactionAfterAbort, MAX_IN_FLIGHT};
 use super::{Entry, State, Transaction, Transactions};
 
 pub(crate) const MARKER_KEY: &[u8] = b"transactions";
@@ -176,7 +176,7 @@ pub(super) fn encode_first_transactions(transactions: &Transactions, out: &mut V
 
 pub(super) fn first_transactions_in(
     mut section: &[u8],
-) -> impl Iterator<Item = (ProducerId, FirstTransaction)> {
+) -> impl Iterator<Item = (ProducerId, FirstTransactionAfterAbort)> {
     iter::from_fn(move || {
         let producer = ProducerId(section.try_get_u128_le().ok()?);
         let number = section.try_get_u64_le().ok()?;
@@ -184,7 +184,7 @@ pub(super) fn first_transactions_in(
         for checksum in &mut checksums {
             *checksum = section.try_get_u32_le().ok()?;
         }
-        Some((producer, FirstTransaction { number, checksums }))
+        Some((producer, FirstTransactionAfterAbort { number, checksums }))
     })
 }
 
