@@ -35,8 +35,6 @@ pub(super) struct Task {
     shared: Arc<Shared>,
     /// `None` until it is opened, and after it has failed for good.
     publisher: Option<Publisher>,
-    /// Whether that publisher's stream is compacted.
-    needs_keys: bool,
     /// The records of the present chunk that are neither counted nor with the publisher.
     unsent: usize,
 }
@@ -48,7 +46,6 @@ impl Task {
             stream,
             shared,
             publisher: None,
-            needs_keys: false,
             unsent: 0,
         }
     }
@@ -109,12 +106,12 @@ impl Task {
         while self.unsent > 0 {
             self.until_ready().await;
             // A publisher outlasts the deletion of its stream, and the next one may be of another kind.
-            self.needs_keys = self.publisher.as_ref().is_some_and(Publisher::is_compacted);
+            let needs_keys = self.publisher.as_ref().is_some_and(Publisher::is_compacted);
             while self.unsent > 0
                 && let Some(publisher) = &self.publisher
             {
                 let record = chunk.record(chunk.len() - self.unsent, &mut headers);
-                match self.send(publisher, record).await {
+                match self.send(publisher, record, needs_keys).await {
                     Ok(()) => {}
                     Err(error) if concerns_only_record(&error) => self.shared.tally.add_failed(1, &error),
                     Err(_) => {
@@ -129,9 +126,14 @@ impl Task {
     }
 
     /// Waits while the record's shard is slow. A shard without a leader must not hold up the others.
-    async fn send(&self, publisher: &Publisher, record: Record<'_>) -> Result<(), PublishError> {
+    async fn send(
+        &self,
+        publisher: &Publisher,
+        record: Record<'_>,
+        needs_keys: bool,
+    ) -> Result<(), PublishError> {
         // The broker would refuse the other records of its batch too.
-        if self.needs_keys && record.key_bytes().is_none() {
+        if needs_keys && record.key_bytes().is_none() {
             self.shared.tally.add_dropped(1, NO_KEY);
             return Ok(());
         }
