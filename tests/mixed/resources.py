@@ -19,6 +19,8 @@ BROKER_FLAGS = [f"--memory-budget={BUDGET_BYTES}", "--lanes=2"]
 MEMORY_LIMIT_BYTES = 2 * BUDGET_BYTES
 # What may stay in the rings' memory when only the stream of Kafka's groups is left.
 IDLE_RINGS_BYTES = MIB
+# The journal keeps its write buffer, which counts towards the rings' share and may grow to this part of it.
+WRITE_BUFFER_PART = 1 / 16
 # The budget keeps shared files at about this size on large volumes too.
 LARGEST_SHARED_FILE_BYTES = 32 * MIB
 # The files of a volume may take this multiple of the live bytes, and a few shared files.
@@ -74,9 +76,12 @@ def disk_complaint(scene: Scene) -> str | None:
 def leftover_memory_complaint(scene: Scene) -> str | None:
     """For brokers whose streams are deleted."""
     for number in scene.brokers.numbers:
-        used = series(metrics(scene.brokers, number), "felix_memory_used_bytes")["rings"]
-        if used > IDLE_RINGS_BYTES:
-            return f"b{number} uses {mib(used)} for rings although its streams are deleted"
+        text = metrics(scene.brokers, number)
+        if (in_rings := series(text, "felix_ring_bytes")[""]) > IDLE_RINGS_BYTES:
+            return f"b{number} has {mib(in_rings)} in rings although its streams are deleted"
+        used = series(text, "felix_memory_used_bytes")["rings"]
+        if used > IDLE_RINGS_BYTES + WRITE_BUFFER_PART * series(text, "felix_memory_budget_bytes")["rings"]:
+            return f"b{number} uses {mib(used)} of the rings' share although its streams are deleted"
     return None
 
 
