@@ -13,7 +13,7 @@ use rustls::pki_types::ServerName;
 use tokio::runtime::Handle;
 
 use crate::client::Client;
-use crate::connect::{Authorities, Dialer, Way, parse_addresses, system_roots, tls_config};
+use crate::connect::{Authorities, DialTarget, Dialer, parse_addresses, system_roots, tls_config};
 use crate::credit;
 use crate::error::ConnectError;
 use crate::host::{Host, SharedHost};
@@ -324,19 +324,19 @@ impl Builder {
                 });
             }
         };
-        let mut targets = Vec::new();
+        let mut addresses = Vec::new();
         for (address, host) in parse_addresses(&self.address)? {
             let name = self.server_name.as_deref().unwrap_or(host).to_owned();
             let server_name =
                 ServerName::try_from(name.clone()).map_err(|_| ConnectError::ServerName { name })?;
-            targets.push((address.to_owned(), server_name));
+            addresses.push((address.to_owned(), server_name));
         }
-        let way = self.way()?;
+        let target = self.target()?;
         let last_used_udp = Arc::default();
         let dialer = |(address, server_name)| Dialer {
             address,
             server_name,
-            way: way.clone(),
+            target: target.clone(),
             agent: with_pod(&self.agent),
             auth,
             preferred_lane: self.preferred_lane,
@@ -348,13 +348,13 @@ impl Builder {
             unpack_any: self.unpack_any,
             last_used_udp: Arc::clone(&last_used_udp),
         };
-        Ok(targets.into_iter().map(dialer).collect())
+        Ok(addresses.into_iter().map(dialer).collect())
     }
 
-    fn way(&self) -> Result<Way, ConnectError> {
+    fn target(&self) -> Result<DialTarget, ConnectError> {
         match &self.host {
-            Some(host) => Ok(Way::Host(Arc::clone(host))),
-            None => self.authorities().map(Way::Network),
+            Some(host) => Ok(DialTarget::Host(Arc::clone(host))),
+            None => self.authorities().map(DialTarget::Network),
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use felix_wire::ErrorKind;
 
-use super::{Dialed, Dialer, Way, race};
+use super::{DialTarget, Dialed, Dialer, race};
 use crate::error::ConnectError;
 
 /// Maximum number of a client's addresses. A cluster has at most nine brokers.
@@ -54,9 +54,9 @@ pub(crate) async fn dial_any(
 ) -> Result<Dialed, ConnectError> {
     let mut attempts = Vec::new();
     for (index, dialer) in dialers.iter().enumerate() {
-        let tls = match &dialer.way {
-            Way::Network(authorities) => authorities.tls()?,
-            Way::Host(host) => return Box::pin(dialer.dial_host(&**host)).await,
+        let tls = match &dialer.target {
+            DialTarget::Network(authorities) => authorities.tls()?,
+            DialTarget::Host(host) => return Box::pin(dialer.dial_host(&**host)).await,
         };
         let preferred = &preferred;
         attempts.push(async move {

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use felix_client::{Client, ConnectError, Connecting, FrameMemory, Host};
 
-use crate::memory::{Ceiling, Memory};
+use crate::memory::{Memory, NonBlockingPool};
 
 /// How long a request waits for a shard. Proxies usually give up after 30 or 60 s.
 pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,7 +21,7 @@ pub(crate) struct Clients {
 
 struct OwnBroker {
     connect: Connect,
-    frames: Ceiling,
+    frames: NonBlockingPool,
 }
 
 impl Host for OwnBroker {

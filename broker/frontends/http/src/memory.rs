@@ -23,20 +23,20 @@ pub(crate) struct Memory {
     /// Small records and the keys of large ones, until they are acknowledged. Their client may have left by then.
     pub(crate) small_records: Pool,
     /// The batches that readers have received.
-    pub(crate) frames: Ceiling,
+    pub(crate) frames: NonBlockingPool,
     /// Encoded records, until their socket has taken them.
-    pub(crate) responses: Ceiling,
+    pub(crate) responses: NonBlockingPool,
 }
 
 impl Memory {
     pub(crate) fn new(broker: &BrokerContext, in_flight: &Pool) -> Self {
         let bytes = shares::FRONT_END_BUFFERS.of(broker.budget().connections) as usize;
-        let ceiling = || Ceiling(broker.connection_share().open_shards.part(bytes));
+        let pool = || NonBlockingPool(broker.connection_share().open_shards.part(bytes));
         Self {
             bodies: in_flight.part(shares::IN_FLIGHT_OF_ONE.of_usize(in_flight.limit())),
-            small_records: ceiling().0,
-            frames: ceiling(),
-            responses: ceiling(),
+            small_records: pool().0,
+            frames: pool(),
+            responses: pool(),
         }
     }
 
@@ -48,9 +48,9 @@ impl Memory {
 
 /// Nobody queues for this memory, because a waiting task would keep new publishers out of the share that it belongs to.
 #[derive(Clone)]
-pub(crate) struct Ceiling(Pool);
+pub(crate) struct NonBlockingPool(Pool);
 
-impl Ceiling {
+impl NonBlockingPool {
     pub(crate) fn limit(&self) -> usize {
         self.0.limit()
     }

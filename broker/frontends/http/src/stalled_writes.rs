@@ -26,10 +26,10 @@ pub(crate) struct WriteTimeout<S, F> {
     is_short: F,
     written: u64,
     /// Set from the first blocked write until the next flush.
-    blocked: Option<Box<Blocked>>,
+    blocked: Option<Box<StallTimers>>,
 }
 
-struct Blocked {
+struct StallTimers {
     checks: Interval,
     always: StallTimeout,
     while_short: StallTimeout,
@@ -47,7 +47,7 @@ impl<S, F: Fn() -> bool> WriteTimeout<S, F> {
 
     fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         let blocked = self.blocked.get_or_insert_with(|| {
-            Box::new(Blocked {
+            Box::new(StallTimers {
                 checks: time::interval(CHECK_INTERVAL),
                 always: StallTimeout::new(TIMEOUT, 1),
                 while_short: StallTimeout::new(TIMEOUT_WHILE_SHORT, MIN_BLOCKING_THROUGHPUT),

@@ -7,7 +7,7 @@ use felix_json::{JsonGap, JsonRecord};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::memory::{Ceiling, SMALL_BYTES, counted};
+use crate::memory::{NonBlockingPool, SMALL_BYTES, counted};
 
 /// A record, or a gap in the place of records that were missed.
 #[derive(Serialize, ToSchema)]
@@ -38,7 +38,7 @@ pub(super) struct Chunk {
 
 impl Chunk {
     /// Makes sure that the permits cover so many bytes. Returns whether they do.
-    pub(super) fn try_cover(&mut self, memory: &Ceiling, bytes: usize) -> bool {
+    pub(super) fn try_cover(&mut self, memory: &NonBlockingPool, bytes: usize) -> bool {
         let missing = bytes.saturating_sub(SMALL_BYTES + self.reserved_bytes);
         if missing == 0 {
             return true;
@@ -53,7 +53,7 @@ impl Chunk {
     }
 
     /// Whether it should leave now. While memory is short, chunks stay small, so that all readers get some.
-    pub(super) fn is_full(&self, memory: &Ceiling, max_bytes: usize) -> bool {
+    pub(super) fn is_full(&self, memory: &NonBlockingPool, max_bytes: usize) -> bool {
         self.bytes.len() >= max_bytes || (self.bytes.len() >= SMALL_BYTES && memory.is_half_used())
     }
 
