@@ -165,14 +165,14 @@ async fn a_record_over_the_limit_is_refused_before_it_leaves() {
 }
 
 #[tokio::test]
-async fn a_closed_publisher_takes_nothing_and_a_closed_client_fails_what_is_open() {
+async fn an_aborted_client_fails_what_is_open_and_takes_nothing() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let publisher = client.publisher(STREAM).open().await.unwrap();
     broker.silent(true);
     let in_flight = publisher.send(Record::new("x")).await.unwrap();
     broker.received(1).await;
-    client.close().await;
+    client.abort().await;
     let error = in_flight.await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unknown, "it is stored: {error}");
     let error = publisher.send(Record::new("y")).await.unwrap_err();
