@@ -2,7 +2,7 @@
 //!
 //! Such a client has only that connection, on which its host forwards for all shards. A frame for which there is no memory ends its QUIC
 //! stream, which is opened again after a pause. A subscription grants its first credit only when it is read,
-//! so that shards which wait for others cannot fill the connection's window.
+//! so that shards which wait for others cannot fill the connection's window. A publisher ends with its stream, and does not go on with the next one of that name.
 
 use std::{fmt, io, sync::Arc};
 

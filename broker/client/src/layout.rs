@@ -1,6 +1,6 @@
 //! [`Layout`]: how a stream is divided into shards, and what it means that a broker describes it differently now. It is pure.
 
-use felix_wire::{Growths, Metadata, Partitioner, ShardId, StreamClass};
+use felix_wire::{Growths, Incarnation, Metadata, Partitioner, ShardId, StreamClass};
 
 /// A stream's shards at one time.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -61,6 +61,11 @@ impl Layout {
 
     pub(crate) fn has_grown(&self) -> bool {
         !self.growths.0.is_empty()
+    }
+
+    /// Whether this is the incarnation of the stream or of one of its shards. Those differ only in their lower 64 bits.
+    pub(crate) fn has_incarnation(&self, incarnation: Incarnation) -> bool {
+        incarnation.0 >> 64 == self.metadata.incarnation.0 >> 64
     }
 
     pub(crate) fn change_to(&self, described: &Self) -> CountChange {

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use felix_quic::WeakSendStream;
 use felix_wire::{
-    Acks, ErrorCode, ErrorKind, FEATURE_CHANNELS, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES,
-    OpenPublish, OpenRequest, Owner, ProducerEpoch, PublishOpened,
+    Acks, ErrorCode, ErrorKind, FEATURE_CHANNELS, Frame, FrameKind, Incarnation, MAX_ANSWER_BYTES,
+    MAX_FRAME_BYTES, OpenPublish, OpenRequest, Owner, ProducerEpoch, PublishOpened,
 };
 use futures::future::OptionFuture;
 use tokio::sync::oneshot;
@@ -200,6 +200,7 @@ impl ShardPublisher {
         let opened = stream.opened;
         self.change_rate_limit(stream.rate_limit);
         let mut state = self.lock();
+        self.check_same_stream(&mut state, opened.incarnation)?;
         state.outbox.restart_pacing(stream.rate_limit.is_some());
         state.adopt_limits((&opened).into());
         match state.outbox.opened(opened.incarnation) {
@@ -221,12 +222,26 @@ impl ShardPublisher {
         }
     }
 
+    /// A host has authorized each record for one stream. So its client must not carry them into the next stream of that name.
+    fn check_same_stream(&self, state: &mut State, incarnation: Incarnation) -> Result<(), StreamEnd> {
+        if self.links.host().is_none() || self.destination.layout.has_incarnation(incarnation) {
+            return Ok(());
+        }
+        // The batches that were sent fail with an unknown outcome.
+        state.outbox.opened(incarnation);
+        Err(StreamEnd::Stopped(PublishError::Refused {
+            code: ErrorCode::StreamEnded,
+            detail: 0,
+        }))
+    }
+
     /// Checks that the stream has the same shards and partitioner. Otherwise keys belong to other shards.
     async fn count_shards(&self) -> Result<(), StreamEnd> {
         let known = &self.destination.layout;
         let asked = self.links.describe_again(known).await;
         let present = asked.map_err(|error| failed(error.into()))?;
         let mut state = self.lock();
+        self.check_same_stream(&mut state, present.metadata.incarnation)?;
         match known.change_to(&present) {
             CountChange::Same if present.partitioner == known.partitioner => {
                 state.must_count_shards = false;

@@ -17,6 +17,12 @@ use crate::{
     },
 };
 
+const THROTTLED: &str = "felix_publish_throttled_total{stream=\"orders\"}";
+
+fn lines_of_1000_bytes(count: usize) -> String {
+    format!("{{\"value\":\"{}\"}}\n", "x".repeat(1000)).repeat(count)
+}
+
 #[tokio::test]
 async fn a_record_keeps_its_bytes_key_headers_time_and_id() {
     let (_broker, mut http) = broker(json!({"class": "durable", "deduplicationWindow": 1000})).await;
@@ -122,12 +128,7 @@ async fn a_shard_at_its_rate_limit_paces_its_uploader_and_leaves_the_others_alon
     let line = format!("{{\"key\":\"{hot}\",\"value\":\"{}\"}}\n", "x".repeat(1000));
     let mut uploader = connect(&broker).await;
     let beside = async {
-        until_metric(
-            &broker,
-            "felix_publish_throttled_total{stream=\"orders\"}",
-            |times| times > 0,
-        )
-        .await;
+        until_metric(&broker, THROTTLED, |times| times > 0).await;
         http.send(&format!("{PUBLISH}?key={idle}"), &[], [0; 5000]).await
     };
     let (uploaded, beside) = tokio::join!(uploader.send(PUBLISH, &[LINES], line.repeat(200)), beside);
@@ -162,6 +163,36 @@ async fn a_write_that_was_authorized_for_a_deleted_stream_does_not_reach_the_nex
     }
     assert!(response.ends_with("503 Service Unavailable\r\n"), "{response}");
     assert_eq!(http.get(RECORDS).await.ok()["records"], json!([]));
+}
+
+#[tokio::test]
+async fn records_that_wait_in_the_publisher_do_not_reach_the_next_stream() {
+    let (broker, mut http) = broker(json!({"class": "durable", "publishBytesPerSecond": 4096})).await;
+    let mut uploader = connect(&broker).await;
+    let recreate = async {
+        until_metric(&broker, THROTTLED, |times| times > 0).await;
+        broker.delete_stream("orders").await.unwrap();
+        put_stream(&broker, json!({"class": "durable"})).await;
+    };
+    let (uploaded, ()) = tokio::join!(
+        uploader.send(PUBLISH, &[LINES], lines_of_1000_bytes(100)),
+        recreate
+    );
+    assert_ne!(uploaded.status, 200);
+    assert_eq!(http.send(PUBLISH, &[], "new").await.ok()["offset"], 0);
+}
+
+#[tokio::test]
+async fn slow_test_lines_that_a_rate_limit_holds_back_get_a_response_in_time() {
+    let (_broker, mut http) = broker(json!({"publishBytesPerSecond": 16384})).await;
+    // At that rate, they would take a minute and a half.
+    let lines = lines_of_1000_bytes(1500);
+    let problem = http.send(PUBLISH, &[LINES], lines).await.json();
+    assert_eq!(problem["outcome"], "partial", "{problem}");
+    assert_eq!(problem["lines"]["unknown"], json!([]));
+    let first_unsent = problem["lines"]["notStored"][0]["from"].as_u64().unwrap();
+    assert_eq!(problem["lines"]["notStored"][0]["to"], 1500);
+    assert_eq!(http.send(PUBLISH, &[], "").await.ok()["offset"], first_unsent - 1);
 }
 
 #[tokio::test]

@@ -160,7 +160,8 @@ impl SharedPublisher {
             }
             .into();
         }
-        let is_final = error.kind() == ErrorKind::DoNotRetry;
+        let has_ended = matches!(error, PublishError::Refused { code, .. } if code == ErrorCode::StreamEnded);
+        let is_final = has_ended || error.kind() == ErrorKind::DoNotRetry;
         let problem = Problem::from(error);
         let is_about_the_record = matches!(problem.status, 400 | 412 | 413);
         self.has_failed

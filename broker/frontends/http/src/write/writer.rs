@@ -36,6 +36,8 @@ pub(crate) struct Writer {
     memory: Vec<Permit>,
     /// Whether the publisher may have a record of this request.
     is_pending: bool,
+    /// Until when the request's records may wait for room in the publisher. It counts from the first one.
+    deadline: Option<Instant>,
 }
 
 impl Writer {
@@ -65,6 +67,7 @@ impl Writer {
             caller,
             shared,
             is_pending: false,
+            deadline: None,
         })
     }
 
@@ -146,7 +149,9 @@ impl Writer {
             .session
             .precheck(self.shared.stream.name(), Action::Publish)?;
         check_unchanged(&self.front.broker, &self.shared.stream)?;
-        let deadline = Instant::now() + SHARD_TIMEOUT;
+        let deadline = *self
+            .deadline
+            .get_or_insert_with(|| Instant::now() + SHARD_TIMEOUT);
         let mut sending = pin!(send(publisher));
         while Instant::now() < deadline {
             if let Ok(sent) = time::timeout(STALL_CHECK, &mut sending).await {
