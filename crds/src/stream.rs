@@ -191,7 +191,7 @@ pub struct FelixStreamSpec {
     /// only how long replaced values stay, so it needs no age forever. false by default. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compacted: Option<bool>,
-    /// How long a compacted stream keeps deletions, such as 7d. For ever by default. With partitioner felix, it rules out growth.
+    /// How long a compacted stream keeps tombstones, such as 7d. For ever by default. With partitioner felix, it rules out growth.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "deletion_age")]
     pub deletion_retention: Option<String>,

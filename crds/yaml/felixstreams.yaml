@@ -190,7 +190,7 @@ spec:
                 - Delete
                 type: string
               deletionRetention:
-                description: How long a compacted stream keeps deletions, such as 7d. For ever by default. With partitioner felix, it rules out growth.
+                description: How long a compacted stream keeps tombstones, such as 7d. For ever by default. With partitioner felix, it rules out growth.
                 maxLength: 40
                 type: string
                 x-kubernetes-validations:

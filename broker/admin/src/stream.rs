@@ -256,7 +256,7 @@ impl StreamSpec {
     }
 
     /// The deletion retention that keeps a topic's `delete.retention.ms` if its full history gets this age. That setting is the difference
-    /// of the two. `None` keeps deletions for ever.
+    /// of the two. `None` keeps tombstones for ever.
     #[must_use]
     pub fn deletion_retention_after(&self, age_seconds: u64) -> Option<u64> {
         let seconds = self.compaction?.expiry_seconds()?;

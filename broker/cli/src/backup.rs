@@ -280,7 +280,7 @@ fn several(candidates: &[&Backups]) -> String {
         ""
     };
     format!(
-        "there are several lines of backups; choose with --writer ID{latest}, or name a stream and give --incarnation ID: {}",
+        "there are several lineages of backups; choose with --writer ID{latest}, or name a stream and give --incarnation ID: {}",
         listed.join("; ")
     )
 }

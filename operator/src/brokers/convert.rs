@@ -37,7 +37,7 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         age_seconds: retention.max_age().map(|age| age.as_secs()),
         bytes: retention.bytes.map(i64::unsigned_abs),
     });
-    // The broker keeps deletions for ever only if the field is absent. Any number rules out growth.
+    // The broker keeps tombstones for ever only if the field is absent. Any number rules out growth.
     let deletion_seconds = spec.max_deletion_age().map(|age| age.as_secs());
     StreamSpec {
         class: spec.class.map_or(StreamClass::Durable, class),

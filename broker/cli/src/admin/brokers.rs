@@ -15,7 +15,7 @@ use crate::{
 };
 
 const HEADINGS: [&str; 9] = [
-    "NAME", "STATE", "ROLE", "SHARDS", "DURABLE", "COPIES", "LEADERS", "ADDRESS", "ID",
+    "NAME", "STATE", "ROLE", "SHARDS", "DURABLE", "REPLICAS", "LEADERS", "ADDRESS", "ID",
 ];
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {

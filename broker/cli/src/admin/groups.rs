@@ -23,7 +23,7 @@ const HEADINGS: [&str; 7] = [
     "LAG",
     "UNACKNOWLEDGED",
     "HIGHEST ATTEMPT",
-    "POSTPONED",
+    "DELAYED",
 ];
 
 pub(crate) async fn list(stream: &str, connection: &Connection, options: Options) -> Result<(), Failure> {

@@ -116,7 +116,7 @@ fn render_streams(streams: &[(Stream, Vec<Shard>)]) -> String {
         .iter()
         .map(|(stream, shards)| stream_row(stream, shards, now));
     let mut rows = Vec::from_iter(rows);
-    let mut headings = headings(&STREAM_HEADINGS, ["COPIES", "LEADERS"], &rows);
+    let mut headings = headings(&STREAM_HEADINGS, ["REPLICAS", "LEADERS"], &rows);
     if streams
         .iter()
         .any(|(stream, shards)| uses_compression(stream, shards))

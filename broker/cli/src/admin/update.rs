@@ -194,7 +194,7 @@ fn describe(stream: &Stream) -> String {
     if spec.class != StreamClass::Memory {
         settings.push(format!("retention {}", retention(stream)));
     }
-    settings.extend(spec.compaction.map(deletions));
+    settings.extend(spec.compaction.map(tombstones));
     if let Some(bytes) = spec.ring_bytes {
         settings.push(format!("ring {}", exact_bytes(bytes)));
     }
@@ -233,8 +233,8 @@ fn retention(stream: &Stream) -> String {
     }
 }
 
-/// For how long a compacted stream keeps deletions.
-fn deletions(compaction: Compaction) -> String {
+/// For how long a compacted stream keeps tombstones.
+fn tombstones(compaction: Compaction) -> String {
     let age = compaction.expiry_seconds().map(exact_age);
-    format!("deletions stay for {}", age.as_deref().unwrap_or("ever"))
+    format!("tombstones stay for {}", age.as_deref().unwrap_or("ever"))
 }

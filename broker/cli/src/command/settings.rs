@@ -34,7 +34,7 @@ pub(crate) struct Settings {
     #[arg(long)]
     #[serde(default)]
     compacted: bool,
-    /// How long a compacted stream keeps deletions, for example 7d [default: forever]
+    /// How long a compacted stream keeps tombstones, for example 7d [default: forever]
     #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     deletion_retention: Option<u64>,
     /// How long a durable or quorum stream keeps records, for example 36h or forever [default: 7d, and longer while a group or a named subscription has yet to finish them, or a dead letter waits for its redrive; 1h if compacted]

@@ -23,7 +23,7 @@ pub(crate) struct UpdateStream {
     /// The size at which each shard refuses records, for example 10Gi. It deletes nothing. Write none for no limit
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size, allow_negative_numbers = true)]
     max_bytes: Option<NewLimit<u64>>,
-    /// How long a compacted stream keeps deletions, for example 7d or forever
+    /// How long a compacted stream keeps tombstones, for example 7d or forever
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age, allow_negative_numbers = true)]
     deletion_retention: Option<NewLimit<u64>>,
     /// How many bytes of its newest records each shard keeps in memory, for example 64Mi

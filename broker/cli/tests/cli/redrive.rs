@@ -324,7 +324,7 @@ async fn a_record_for_later_is_passed_and_shown() {
     let tail = broker.felix("tail orders -g billing -o earliest -c 1");
     assert_eq!(tail.ends(0).await.text, "now\n");
     let rows = broker.felix("groups orders").ends(0).await.rows(usize::MAX);
-    assert!(rows[0].ends_with("POSTPONED"), "{rows:?}");
+    assert!(rows[0].ends_with("DELAYED"), "{rows:?}");
     assert_eq!(rows[1], "billing shared 0 0 0 0 2");
 }
 

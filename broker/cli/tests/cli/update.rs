@@ -201,7 +201,7 @@ async fn a_compacted_stream_is_shown_and_only_its_times_change() {
             .ends(0)
             .await
             .text,
-        "stream prices updated (retention 1h, deletions stay for ever, ring 64Mi)\n"
+        "stream prices updated (retention 1h, tombstones stay for ever, ring 64Mi)\n"
     );
 }
 

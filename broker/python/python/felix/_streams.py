@@ -73,7 +73,7 @@ class Stream:
     compacted: bool
     """Whether it keeps the latest record of each key. Retention then limits only the full history."""
     deletion_retention: timedelta | None
-    """For how long a compacted stream keeps deletions. None is for ever."""
+    """For how long a compacted stream keeps tombstones. None is for ever."""
     retention_age: timedelta | None
     """For how long it keeps records, which may be `felix.FOREVER`. None for a memory stream."""
     retention_bytes: int | None

@@ -27,7 +27,7 @@ const COLUMNS: [(&str, &str); 8] = [
     ("LAG", "lag"),
     ("UNACKNOWLEDGED", "unacknowledged"),
     ("HIGHEST ATTEMPT", "highestAttempt"),
-    ("POSTPONED", "postponed"),
+    ("DELAYED", "postponed"),
 ];
 
 /// `copy` is the team's ConfigMap.
