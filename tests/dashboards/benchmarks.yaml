@@ -1,4 +1,4 @@
-# A schedule, two short benchmarks, and one that fails before it has a result.
+# A schedule, and two short benchmarks.
 apiVersion: felix.dev/v1alpha1
 kind: FelixBenchmark
 metadata: { name: each-minute }
@@ -31,12 +31,3 @@ spec:
   clusterRef: { name: demo }
   stream: { class: memory }
   sweep: { name: fan-in }
----
-apiVersion: felix.dev/v1alpha1
-kind: FelixBenchmark
-metadata: { name: too-short }
-spec:
-  clusterRef: { name: demo }
-  stream: { class: memory }
-  deadline: 1s
-  latency: { preset: full }

@@ -30,9 +30,8 @@ const healthy = {
         "Connections: Felix": SOME,
         "Connections: Kafka": SOME,
       },
-      lines: { "Firing alerts": [/FelixBenchmarkFailed .* too-short/] },
       lineCounts: { "Brokers that do not serve": 0 },
-      empty: ["Conditions that fail", "Brokers that do not serve", "Who loses records?", "Records dropped"],
+      empty: ["Firing alerts", "Conditions that fail", "Brokers that do not serve", "Who loses records?", "Records dropped"],
     },
     restarts: { file: "broker.json", seconds: WHOLE_CHECK_SECONDS, marks: { "Broker restarts": [3, 9] } },
     stream: {
@@ -52,15 +51,6 @@ const healthy = {
       empty: ["Throttled", "Records dropped", "Subscriber lag", "Lag of named subscriptions", "Oldest open transaction"],
     },
     brokers: { file: "broker-details.json", empty: ["Age of issuers' keys", "Kafka errors"] },
-    benchmarks: {
-      file: "benchmark.json",
-      chosen: { benchmark: "matrix|fan-in|too-short" },
-      figures: { "Complete: runs": exactly(2), "Failed: runs": exactly(1) },
-      // One of the three rows has a batch of 64.
-      lineCounts: { "Delivery latency p50": 2, Matrix: 3 },
-      lines: { "Delivery latency p50": [/^0 B, fan-out 1 /], Matrix: [/matrix memory \w+ 0 1 1 /] },
-      empty: ["Beside the run before"],
-    },
     sweep: { file: "benchmark-sweeps.json", empty: [] },
     history: {
       file: "benchmark-history.json",
@@ -69,6 +59,22 @@ const healthy = {
       figures: { "Thresholds missed: figures": exactly(0) },
       lines: { "64 B, fan-out 1, batch 1": [/with brokers \d/, /baseline/, /\+ noise/, /- noise/, /limit/] },
       empty: [],
+    },
+  },
+};
+
+const benchmarkFailed = {
+  seconds: 150,
+  views: {
+    overview: { file: "broker.json", lines: { "Firing alerts": [/FelixBenchmarkFailed .* too-short/] } },
+    benchmarks: {
+      file: "benchmark.json",
+      chosen: { benchmark: "matrix|fan-in|too-short" },
+      figures: { "Complete: runs": exactly(2), "Failed: runs": exactly(1) },
+      // One of the three rows has a batch of 64.
+      lineCounts: { "Delivery latency p50": 2, Matrix: 3 },
+      lines: { "Delivery latency p50": [/^0 B, fan-out 1 /], Matrix: [/matrix memory \w+ 0 1 1 /] },
+      empty: ["Beside the run before"],
     },
   },
 };
@@ -123,4 +129,10 @@ const any = {
   },
 };
 
-module.exports = { any, healthy, "node-down": nodeDown, "nothing-scraped": nothingScraped };
+module.exports = {
+  any,
+  healthy,
+  "benchmark-failed": benchmarkFailed,
+  "node-down": nodeDown,
+  "nothing-scraped": nothingScraped,
+};
