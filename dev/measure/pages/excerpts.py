@@ -11,7 +11,7 @@ import target_rows
 from comparisons import Comparison
 from measured import Measured, cell
 from method import LATER, NOT_MEASURED
-from overview import KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, codec_tables, disturbed, label, mark
+from overview import KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, codec_tables, disturbed, label, mark
 from tables import bullets
 from text import amount, digits, factor, listed, paragraphs, ratio_text, table
 from wide_plan import OWN
@@ -40,7 +40,7 @@ def of_files(measured: Measured) -> dict[str, dict[str, str]]:
     """By file and by name."""
     return {
         "README.md": {"table": apart(speed_table(measured)), "defeats": defeats(measured)},
-        "docs/src/introduction.md": {"latency": latency(measured), "memory": memory(measured), "quorum": quorum(measured)},
+        "docs/src/introduction.md": {"latency": latency(measured)},
         "docs/src/measurements.md": {"further": apart(further_workloads(measured))},
         "docs/internals/measurements.md": {
             "bounds": apart(missed_bounds(measured)),
@@ -146,32 +146,6 @@ def defeats(measured: Measured) -> str:
     if subjects:
         sentences.append(f"Even with TLS, NATS is ahead in some tests {listed(subjects)}.")
     return " ".join(sentences)
-
-
-def memory(measured: Measured) -> str:
-    udp, tcp = measured.comparison(UDP), measured.comparison(TCP)
-    if not udp or not tcp:
-        return NOT_MEASURED
-    return f"In batches of such records, a memory stream carries {over_both_transports(udp, tcp)}"
-
-
-def over_both_transports(udp: Comparison, tcp: Comparison) -> str:
-    return (
-        f"{amount(udp.felix, udp.unit)} over UDP and {amount(tcp.felix, tcp.unit)} over TCP. "
-        f"That is {factor(udp.ratio.median)} and {factor(tcp.ratio.median)} times the rate of {udp.against}."
-    )
-
-
-def quorum(measured: Measured) -> str:
-    udp, tcp = measured.comparison(KAFKA_UDP), measured.comparison(KAFKA_TCP)
-    if udp and tcp:
-        return f"A quorum stream carries {over_both_transports(udp, tcp)}"
-    if one := measured.comparison("quorum/jetstream/batches"):
-        return (
-            f"In batches of 4 KiB records, a quorum stream carries {amount(one.felix, one.unit)} over UDP. "
-            f"That is {factor(one.ratio.median)} times the rate of {one.against}."
-        )
-    return NOT_MEASURED
 
 
 def missed_bounds(measured: Measured) -> str:
