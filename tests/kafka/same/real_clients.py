@@ -35,7 +35,8 @@ SCENES_AT_ONCE = 16
 
 def compare(kafka: str, felix: str, folder: Path, manual: Path, only: str = "") -> list[bool]:
     """Returns for each scenario and client whether it has ended as expected. `only` is a pattern for "SCENARIO-CLIENT"."""
-    words = " ".join(" ".join(page.read_text() for page in manual.glob("*.md")).split())
+    pages = [*manual.glob("*.md"), manual / "../internals/kafka.md"]
+    words = " ".join(" ".join(page.read_text() for page in pages).split())
     plays = {f"{scenario.__name__}-{client}": (scenario, client) for scenario, clients in CLIENTS.items() for client in clients}
     assert plays.keys() >= DIFFERENCES.keys(), "a difference names an unknown scenario or client"
     with ThreadPoolExecutor(SCENES_AT_ONCE) as threads:

@@ -47,15 +47,15 @@ var recordScenarios = []scenario{
 	{"fetch-limits", func(s *scene) {
 		s.write(strings.Repeat("a", 1000))
 		s.write("b")
-		request := fetchRequest(s.first(), 0)
+		request := s.fetchRequest(s.first(), 0)
 		request.MaxBytes = 1
 		s.see("a response too small for one batch", s.fetch(request))
-		request = fetchRequest(s.first(), 0)
+		request = s.fetchRequest(s.first(), 0)
 		request.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		s.see("a partition too small for one batch", s.fetch(request))
 	}},
 	{"fetch-waits", func(s *scene) {
-		request := fetchRequest(s.first(), 0)
+		request := s.fetchRequest(s.first(), 0)
 		request.MinBytes, request.MaxWaitMillis = 1, 100
 		s.see("in vain", s.fetch(request))
 		consumer := dial(s.leader.RemoteAddr().String(), s.leader.versions)
@@ -69,7 +69,7 @@ var recordScenarios = []scenario{
 	}},
 	{"fetch-options", func(s *scene) {
 		s.write("a")
-		request := fetchRequest(s.first(), 0)
+		request := s.fetchRequest(s.first(), 0)
 		request.IsolationLevel = 1
 		s.see("read committed", s.fetch(request))
 		request.SessionID, request.SessionEpoch = 12345, 3
@@ -107,7 +107,7 @@ var recordScenarios = []scenario{
 			s.produce(batch)
 		}
 		isFetched := func(payload []byte, offset int64) bool {
-			response := ask[*kmsg.FetchResponse](s.leader, fetchRequest(s.first(), offset))
+			response := ask[*kmsg.FetchResponse](s.leader, s.fetchRequest(s.first(), offset))
 			return bytes.Contains(response.Topics[0].Partitions[0].RecordBatches, payload)
 		}
 		s.see("fetch", s.read(0))
@@ -201,9 +201,16 @@ var recordScenarios = []scenario{
 	}},
 }
 
+const firstFetchByID = 13
+
 func (s *scene) tryAll(p partition) {
 	s.see("produce", s.produceBytes(p, allReplicas, encode(one("a"))))
-	s.see("fetch", s.fetch(fetchRequest(p, 0)))
+	fetchIn := func(version int16) string {
+		c, request := connection{s.leader.Conn, versions{kmsg.Fetch.Int16(): version}}, s.fetchRequest(p, 0)
+		return fetched(request, ask[*kmsg.FetchResponse](c, request))
+	}
+	s.see("fetch", fetchIn(min(s.leader.versions[kmsg.Fetch.Int16()], firstFetchByID-1)))
+	s.see("fetch by id", fetchIn(firstFetchByID))
 	s.see("list offsets", s.offsetAt(p, latest))
 }
 

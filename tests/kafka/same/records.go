@@ -92,12 +92,14 @@ func (s *scene) write(texts ...string) {
 	}
 }
 
-func fetchRequest(p partition, offset int64) *kmsg.FetchRequest {
+// fetchRequest has the name of the topic for older versions, and its id for version 13 and later.
+func (s *scene) fetchRequest(p partition, offset int64) *kmsg.FetchRequest {
 	asked := kmsg.NewFetchRequestTopicPartition()
 	asked.Partition, asked.FetchOffset, asked.PartitionMaxBytes = p.index, offset, 1<<20
 	request := kmsg.NewPtrFetchRequest()
 	request.ReplicaID = -1
-	request.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
+	id := s.metadata(s.seed, p.topic).Topics[0].TopicID
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{asked}}}
 	return request
 }
 
@@ -106,7 +108,7 @@ func (s *scene) fetch(request *kmsg.FetchRequest) string {
 	return fetched(request, ask[*kmsg.FetchResponse](s.leader, request))
 }
 
-func (s *scene) read(offset int64) string { return s.fetch(fetchRequest(s.first(), offset)) }
+func (s *scene) read(offset int64) string { return s.fetch(s.fetchRequest(s.first(), offset)) }
 
 func fetched(request *kmsg.FetchRequest, response *kmsg.FetchResponse) string {
 	if response.ErrorCode != 0 {

@@ -208,7 +208,7 @@ func (s *scene) consume(isolation int8) string {
 	}
 	var texts []string
 	for {
-		request := fetchRequest(s.first(), options.Offset)
+		request := s.fetchRequest(s.first(), options.Offset)
 		request.IsolationLevel = isolation
 		answer := &ask[*kmsg.FetchResponse](s.leader, request).Topics[0].Partitions[0]
 		got, next := kgo.ProcessFetchPartition(options, answer, kgo.DefaultDecompressor(), nil)
