@@ -69,7 +69,10 @@ async fn a_stream_with_another_history_fails_the_restore() {
         .await
         .noted("was not restored from this backup");
     backups.run(&new, "backup URL", 0).await;
-    backups.run(&new, "restore URL", 1).await.noted("several lineages");
+    backups
+        .run(&new, "restore URL", 1)
+        .await
+        .noted("several lineages");
     backups
         .run(&new, "backup verify URL", 0)
         .await

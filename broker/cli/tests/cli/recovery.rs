@@ -116,7 +116,10 @@ async fn a_stream_that_was_created_again_stops_no_recovery() {
     backups.run(&old, "backup URL", 0).await;
     for _ in 0..2 {
         let new = without_streams().await;
-        backups.run(&new, "restore URL", 1).await.noted("several lineages");
+        backups
+            .run(&new, "restore URL", 1)
+            .await
+            .noted("several lineages");
         backups
             .run(&new, "restore URL --exclusive", 0)
             .await
