@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use felix_admin::{GroupKind, MAX_REDRIVEN_OFFSETS, RedriveGroup};
 use felix_client::{ErrorKind, PublishError, Publisher};
+use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::letter::DeadLetter;
@@ -13,6 +15,12 @@ use crate::{Action, Error, Note, RETRY_PAUSE, Redrive};
 
 /// The letters of one job. There is at least one, and more if a member was lost before its ack.
 type Job<'a> = Vec<&'a mut DeadLetter>;
+
+/// By shard and its incarnation, and then by offset.
+type JobsByShard<'a> = BTreeMap<(u32, String), BTreeMap<u64, Job<'a>>>;
+
+/// Each request waits for a sync, which the shards of one broker share.
+const SHARDS_AT_ONCE: usize = 16;
 
 pub(crate) struct Delivery<'a> {
     redrive: &'a Redrive,
@@ -54,7 +62,7 @@ impl<'a> Delivery<'a> {
         }
         // The stream may grow during a long run.
         let stream = self.redrive.find_stream(&self.redrive.stream).await?;
-        let mut shards = BTreeMap::<_, BTreeMap<u64, Job<'_>>>::new();
+        let mut shards = JobsByShard::new();
         let mut gone = Vec::new();
         for letter in letters {
             match letter.incarnation() {
@@ -67,11 +75,11 @@ impl<'a> Delivery<'a> {
                 None => gone.push(vec![letter]),
             }
         }
-        for ((shard, incarnation), mut jobs) in shards {
+        for jobs in shards.values_mut() {
             let moved = jobs.extract_if(.., |_, job| has_moved(job[0], &stream, self.kind));
             gone.extend(moved.map(|(_, job)| job));
-            gone.extend(self.hand_back(shard, incarnation, jobs, report).await?);
         }
+        gone.extend(self.hand_back_all(shards, report).await?);
         if let Some(publisher) = &self.publisher {
             return self.republish(publisher, gone, report).await;
         }
@@ -92,6 +100,29 @@ impl<'a> Delivery<'a> {
         Ok(())
     }
 
+    /// Returns the jobs that can only be published again.
+    async fn hand_back_all<'l>(
+        &self,
+        mut shards: JobsByShard<'l>,
+        report: &mut Report<'_>,
+    ) -> Result<Vec<Job<'l>>, Error> {
+        let redriven = Mutex::new(&mut report.counts.redriven);
+        let mut gone = Vec::new();
+        while !shards.is_empty() {
+            let mut requests = Vec::new();
+            while requests.len() < SHARDS_AT_ONCE
+                && let Some(((shard, incarnation), jobs)) = shards.pop_first()
+            {
+                requests.push(self.hand_back(shard, incarnation, jobs, &redriven));
+            }
+            // One failure does not cancel the others, because the broker may have taken their jobs.
+            for outcome in join_all(requests).await {
+                gone.extend(outcome?);
+            }
+        }
+        Ok(gone)
+    }
+
     /// Asks the broker until it has taken all records of one shard, or has taken none for too long. Returns the jobs that can only
     /// be published again.
     async fn hand_back<'l>(
@@ -99,7 +130,7 @@ impl<'a> Delivery<'a> {
         shard: u32,
         incarnation: String,
         mut jobs: BTreeMap<u64, Job<'l>>,
-        report: &mut Report<'_>,
+        redriven: &Mutex<&mut u64>,
     ) -> Result<Vec<Job<'l>>, Error> {
         let Redrive {
             api,
@@ -129,7 +160,7 @@ impl<'a> Delivery<'a> {
                     && let Some(job) = jobs.remove(offset)
                 {
                     mark_done(job);
-                    report.counts.redriven += 1;
+                    **redriven.lock() += 1;
                 }
             }
             if response.busy.len() < request.offsets.len() {
