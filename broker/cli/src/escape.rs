@@ -7,19 +7,33 @@ fn is_unsafe(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Appends the text, and has `escape` append each unsafe character. Runs of printable ASCII are copied whole.
+fn push_escaped(safe: &mut String, mut text: &str, escape: impl Fn(&mut String, char)) {
+    loop {
+        let printable = text.bytes().take_while(|byte| (b' '..=b'~').contains(byte));
+        let (run, rest) = text.split_at(printable.count());
+        safe.push_str(run);
+        let mut characters = rest.chars();
+        match characters.next() {
+            Some(character) if is_unsafe(character) => escape(safe, character),
+            Some(character) => safe.push(character),
+            None => return,
+        }
+        text = characters.as_str();
+    }
+}
+
 /// One line of text. Backslashes stay as they are.
 pub(crate) fn text(bytes: impl AsRef<[u8]>) -> String {
     let mut safe = String::with_capacity(bytes.as_ref().len());
     for chunk in bytes.as_ref().utf8_chunks() {
-        for character in chunk.valid().chars() {
-            if !is_unsafe(character) {
-                safe.push(character);
-            } else if character.is_ascii() {
+        push_escaped(&mut safe, chunk.valid(), |safe, character| {
+            if character.is_ascii() {
                 safe.extend((character as u8).escape_ascii().map(char::from));
             } else {
                 safe.extend(character.escape_unicode());
             }
-        }
+        });
         safe.extend(chunk.invalid().escape_ascii().map(char::from));
     }
     safe
@@ -47,13 +61,11 @@ pub(crate) fn json_line(value: &impl Serialize) -> String {
 /// In valid JSON, characters below the space are white space between tokens. All other unsafe ones are inside strings.
 fn safe_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len() + 1);
-    for character in json.chars().filter(|character| *character >= ' ') {
-        if is_unsafe(character) {
-            safe += &format!("\\u{:04x}", u32::from(character));
-        } else {
-            safe.push(character);
+    push_escaped(&mut safe, json, |safe, character| {
+        if character >= ' ' {
+            *safe += &format!("\\u{:04x}", u32::from(character));
         }
-    }
+    });
     safe
 }
 

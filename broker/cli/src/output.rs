@@ -1,11 +1,14 @@
 //! Writes results to standard output, whose reader may stall or leave, and messages to standard error.
 
 use std::{
-    io,
+    io::{self, Write},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use tokio::io::{AsyncWriteExt, Interest, unix::AsyncFd};
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    task::spawn_blocking,
+};
 
 use crate::{escape, exit::Failure};
 
@@ -23,14 +26,17 @@ pub(crate) fn note(message: &str) {
 
 /// Writes to standard output, and returns whether that still has a reader. A reader that has left, as `head` does, is no failure.
 pub(crate) async fn write(bytes: impl AsRef<[u8]>) -> Result<bool, Failure> {
-    let mut stdout = tokio::io::stdout();
-    let written = async {
-        stdout.write_all(bytes.as_ref()).await?;
-        stdout.flush().await
-    };
-    match written.await {
+    let bytes = bytes.as_ref().to_vec();
+    let length = bytes.len() as u64;
+    // tokio's stdout would wake a thread twice, for the write and for the flush. An ordered group writes each job by itself.
+    let written = spawn_blocking(move || {
+        let mut stdout = io::stdout().lock();
+        stdout.write_all(&bytes)?;
+        stdout.flush()
+    });
+    match written.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(()) => {
-            WRITTEN_BYTES.fetch_add(bytes.as_ref().len() as u64, Relaxed);
+            WRITTEN_BYTES.fetch_add(length, Relaxed);
             Ok(true)
         }
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
