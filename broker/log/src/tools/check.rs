@@ -141,13 +141,14 @@ fn check_log(
         batches += 1;
         Ok(())
     })?;
+    let is_loss = |range: &&Range<Offset>| hard_state.replica > 0 || !is_end_of_crash_jump(range.end);
+    // A start also counts a file that is too short as damage. The scan does not, if only zeros were cut off.
+    let holes = folder.holes.iter().filter(is_loss);
+    let holes = holes.flat_map(|hole| without(hole.clone(), &scan.damaged));
+    let damaged = scan.damaged.iter().filter(is_loss).cloned().chain(holes);
     // Batches that are still in the journal are not lost: the next start writes them to the segment again.
-    let lost = scan
-        .damaged
-        .iter()
-        .filter(|damaged| hard_state.replica > 0 || !is_end_of_crash_jump(damaged.end))
-        .flat_map(|damaged| without(damaged.clone(), &in_journal.offsets));
-    let lost: Vec<_> = lost.collect();
+    let mut lost = Vec::from_iter(damaged.flat_map(|damaged| without(damaged, &in_journal.offsets)));
+    lost.sort_by_key(|range| range.start);
     let is_end_unknown = scan.is_end_unknown && lost.last().is_some_and(|last| last.end == scan.end.offset);
     findings.extend(scan.damaged_headers.iter().copied().map(Finding::DamagedHeader));
     findings.extend(lost.into_iter().map(Finding::Damaged));

@@ -63,6 +63,12 @@ fn core_and_log_agree_with_the_model() {
     }
 }
 
+#[test]
+fn check_names_a_file_that_has_lost_only_zeros_before_a_slice() {
+    let counts = Run::new(2_281_600_352, false, Counts::default()).run();
+    assert!(counts.named_by_check > 0, "{counts:?}");
+}
+
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
