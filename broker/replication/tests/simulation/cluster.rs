@@ -338,10 +338,9 @@ impl Cluster {
     fn finish_move(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
         let state = replica.state();
         let shard = &mut self.shards[shard];
-        if !matches!(
-            state.replica().status().role,
-            Role::Opening | Role::Failed | Role::Lost
-        ) {
+        let role = state.replica().status().role;
+        // While the next id waits, the damaged file may still be there, and a restart would find it again.
+        if !matches!(role, Role::Opening | Role::Failed | Role::Lost | Role::Waiting) {
             shard.opened.insert(state.replica().placement().id);
         }
         if shard.is_steady() || shard.placement(broker).as_ref() != Some(state.replica().placement()) {

@@ -100,6 +100,17 @@ fn two_growths_store_each_record_once_and_keep_each_key_in_order() {
     }
 }
 
+#[test]
+fn a_restart_that_finds_the_same_damage_again_costs_the_next_id_too() {
+    for (seed, streams) in [
+        (950_600_187, Streams::WithConditions),
+        (950_600_052, Streams::Compacted),
+    ] {
+        let counts = run(seed, false, streams, Counts::default());
+        assert!(counts.lost_replicas >= 2, "{seed}: {counts:?}");
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Streams {
     Plain,
