@@ -15,6 +15,8 @@ from clients import PLATFORMATIC, SHARDS, tail
 from transactors import PRODUCERS, librdkafka_and, transactor
 
 ABORTS = int(os.environ.get("ABORTS", "50"))
+# @platformatic/kafka pauses for a second at each retry, and each abort costs one.
+MOST_SLOW_ABORTS = 200
 # A hang lasts until the transaction's timeout of a minute.
 HANG_SECONDS = 30
 RULE = {"serviceAccount": "shop/checkout", "may": ["publish", "subscribe"]}
@@ -22,8 +24,9 @@ RULE = {"serviceAccount": "shop/checkout", "may": ["publish", "subscribe"]}
 
 def abort_often(client: str, brokers: Brokers, topic: str, token: str = "") -> None:
     longest, committed = 0.0, []
+    aborts = min(ABORTS, MOST_SLOW_ABORTS) if client in PLATFORMATIC else ABORTS
     with transactor(client, brokers.bootstrap(), topic, brokers.ca) as producer:
-        for number in range(1, ABORTS + 1):
+        for number in range(1, aborts + 1):
             producer.do("begin", f"queue {-number}")
             # The abort meets the batch before, while and after it is sent.
             time.sleep(number % 12 / 1000)
@@ -39,7 +42,7 @@ def abort_often(client: str, brokers: Brokers, topic: str, token: str = "") -> N
 
     wait_for("the committed records", lambda: set(committed) <= set(values()))
     assert values() == committed
-    print(f"\n| {client} | {'SASL' if token else 'none'} | {ABORTS} aborts | longest {longest:.2f} s |")
+    print(f"\n| {client} | {'SASL' if token else 'none'} | {aborts} aborts | longest {longest:.2f} s |")
 
 
 @pytest.mark.parametrize("client", librdkafka_and(*PRODUCERS, *PLATFORMATIC))
