@@ -124,12 +124,16 @@ impl Cursor<'_> {
             if after_padding.is_some_and(|rest| rest.starts_with(&marker)) {
                 self.advance(padding);
             }
-            if self.ahead.starts_with(&marker) {
-                self.entries.last_commit = self.position..self.position;
+            let commit = self.ahead.starts_with(&marker).then_some(self.position);
+            if commit.is_some() {
                 self.advance(SALT_LEN);
             }
             if !self.take_entry()? {
                 return Ok(());
+            }
+            // A marker without an entry is part of the tear. A start erases it, and the next one must find the same end.
+            if let Some(start) = commit {
+                self.entries.last_commit.start = start;
             }
         }
     }
