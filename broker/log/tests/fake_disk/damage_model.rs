@@ -63,8 +63,12 @@ impl Broker {
             model.may_jump |= is_named && (is_journal || path.contains(&key.to_string()));
             // Without its marker, a segment whose first frame is damaged later has an unknown end.
             model.may_jump |= path.contains(&format!("{key}/format"));
+            // Without the marker of the first segment, what retention has removed may look lost.
+            let first = path.split_once(&format!("{key}/first-"));
+            let first = first.and_then(|(_, offset)| offset.parse().ok().map(Offset));
             let mut follows_loss = false;
             for entry in &mut model.entries {
+                entry.is_flipped |= first.is_some_and(|first| entry.offsets.end <= first);
                 let mut places = memmem::find_iter(&bytes, &entry.batch.bytes()[..HEADER_LEN]);
                 let is_hit = places
                     .any(|at| at.saturating_sub(head) < lost.end && lost.start < at + entry.batch.len());

@@ -69,6 +69,23 @@ fn check_names_a_file_that_has_lost_only_zeros_before_a_slice() {
     assert!(counts.named_by_check > 0, "{counts:?}");
 }
 
+#[test]
+fn a_second_start_finds_no_damage_where_a_commit_was_torn_after_its_marker() {
+    for seed in [2_170_700_855, 5_003_769, 5_004_825] {
+        assert!(Run::new(seed, false, Counts::default()).run().restarts > 0);
+    }
+}
+
+#[test]
+fn only_removed_records_look_lost_without_the_marker_of_the_first_segment() {
+    assert!(
+        Run::new(5_000_702, false, Counts::default())
+            .run()
+            .corrupted_files
+            > 0
+    );
+}
+
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
