@@ -337,7 +337,7 @@ impl Model {
             if may_repeat && !record.is_ready(self.now) {
                 continue;
             }
-            let may_be_done = record.request.is_some();
+            let may_be_done = record.request.is_some() || record.is_in_repeated_gap;
             assert!(
                 record.is_ready(self.now) || (may_be_done && record.state == State::Acknowledged),
                 "record {offset} is in a gap: {record:?}"
