@@ -7,7 +7,7 @@ import argparse
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,7 +21,7 @@ from brokers import running, wait_for
 from clients import felix_program
 from committed_reader import PARTITIONS, CommittedReader
 from kafka_cluster import KafkaCluster
-from processes import output_of
+from processes import RunError, output_of
 from real_kafka import Tools
 from transaction_load import TransactionLoad, values_of
 from transactors import PRODUCERS
@@ -64,6 +64,16 @@ class Row:
         return (goes_on or self.client in MAY_HANG) and (is_exact or self.client in MAY_LOSE_OR_REPEAT)
 
 
+def await_first_commit(load: TransactionLoad, work: Future[None]) -> None:
+    try:
+        wait_for(f"a commit of {load.topic}", lambda: load.committed or work.done())
+    except RunError as error:
+        error.add_note(f"Its errors: {dict(load.errors)}")
+        raise
+    if work.done():
+        work.result()
+
+
 def run_through_faults(cluster: Cluster, loads: list[TransactionLoad], faults: list[str]) -> CommittedReader:
     topics = [load.topic for load in loads]
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap(), "log_level": 0})
@@ -77,7 +87,8 @@ def run_through_faults(cluster: Cluster, loads: list[TransactionLoad], faults: l
         cleanup.callback(stop_loads.set)
         cleanup.callback(stop_reader.set)
         producing = [threads.submit(load.run, stop_loads) for load in loads]
-        wait_for("a commit of each producer", lambda: all(load.committed for load in loads))
+        for load, work in zip(loads, producing, strict=True):
+            await_first_commit(load, work)
         reading = [threads.submit(work, stop_reader) for work in (reader.probe, reader.read)]
         for fault in faults:
             for number in cluster.numbers:
