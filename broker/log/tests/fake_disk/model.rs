@@ -19,7 +19,7 @@ pub(crate) struct Entry {
     acked_at: Option<Duration>,
     /// Whether it was damaged, or may have been lost with other batches. Only then may it be reported as damaged.
     pub(crate) is_flipped: bool,
-    /// Whether its segment went missing. Its offsets then belong to the previous segment, and expire with that one.
+    /// Whether it or its segment went missing. Its offsets then belong to the previous segment, and expire with that one.
     pub(crate) is_missing: bool,
 }
 
@@ -189,6 +189,8 @@ impl Model {
             for entry in &mut self.entries {
                 entry.is_flipped |=
                     entry.offsets.end > may_end_at.map_or(self.promised, |end| end.min(self.promised));
+                // A batch that was never promised may not have reached its segment.
+                entry.is_missing |= entry.offsets.end > self.promised;
             }
             self.resumed_at = Some(end.offset);
         }

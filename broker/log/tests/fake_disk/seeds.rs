@@ -86,6 +86,11 @@ fn only_removed_records_look_lost_without_the_marker_of_the_first_segment() {
     );
 }
 
+#[test]
+fn a_batch_that_is_lost_before_its_ack_keeps_no_segment_from_expiring() {
+    assert!(Run::new(385_101_120, false, Counts::default()).run().restarts > 0);
+}
+
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
