@@ -239,7 +239,7 @@ impl Disk {
             Some(HardStatesIn::None) | None => Ok(()),
             Some(kind) => match self.hard_states.save(self) {
                 // Logs without replicas must be able to free a full disk.
-                Err(error) if is_out_of_space(&error) && kind == HardStatesIn::OfDurableLogs => Ok(()),
+                Err(error) if is_out_of_space(&error) && kind == HardStatesIn::Optional => Ok(()),
                 saved => saved,
             },
         }

@@ -91,6 +91,16 @@ fn a_batch_that_is_lost_before_its_ack_keeps_no_segment_from_expiring() {
     assert!(Run::new(385_101_120, false, Counts::default()).run().restarts > 0);
 }
 
+#[test]
+fn the_mark_of_early_acks_outlasts_its_file_on_a_full_disk() {
+    assert!(
+        Run::new(7_004_479, false, Counts::default())
+            .run()
+            .jumps_after_early_acks
+            > 0
+    );
+}
+
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {

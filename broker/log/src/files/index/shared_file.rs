@@ -29,8 +29,10 @@ pub(crate) enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HardStatesIn {
     None,
-    OfDurableLogs,
-    OfReplicas,
+    /// They only say how far logs without replicas were synced.
+    Optional,
+    /// Those of replicas, and marks of early acks. Without its mark, a log would hide what a crash has lost.
+    Required,
 }
 
 #[derive(Debug)]
@@ -86,10 +88,10 @@ impl SharedFile {
 
     pub(crate) fn note_hard_states<'a>(&mut self, entries: impl IntoIterator<Item = &'a HardStateEntry>) {
         for entry in entries {
-            let kind = if entry.is_of_replica() {
-                HardStatesIn::OfReplicas
+            let kind = if entry.is_of_replica() || entry.hard_state.acks_early() {
+                HardStatesIn::Required
             } else {
-                HardStatesIn::OfDurableLogs
+                HardStatesIn::Optional
             };
             self.hard_states = self.hard_states.max(kind);
         }
