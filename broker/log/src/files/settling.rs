@@ -28,6 +28,7 @@ use crate::{
         capacity::cost,
         disk::Disk,
         index::{HardStatesIn, Index, SharedFile, Stage, Step},
+        state_file::{Loaded, StateFile},
     },
     formats::{
         frame::{FramedBatch, Location},
@@ -164,9 +165,7 @@ impl Disk {
             Step::WriteFooter => self.write_footer(name),
             Step::Erase => self.erase(name),
             Step::Remove => self.remove_file(name),
-            Step::MarkLate => self
-                .mark_late(&path)
-                .map(|()| self.store.index().change(number, |file| file.mark_late_at = None)),
+            Step::MarkLate => self.mark_late_if_ends_are_saved(name),
         };
         if done.is_err() && matches!(if_found(self.machine.info(&path)), Ok(None)) && step != Step::Remove {
             tracing::error!(file = %path.display(), "a shared file is missing, so its records are lost");
@@ -174,6 +173,35 @@ impl Disk {
             return Ok(());
         }
         done
+    }
+
+    /// A log that is not open saves no end. It would not notice if it lost its last batches with a file that has a late marker.
+    fn mark_late_if_ends_are_saved(&self, name: FileName) -> io::Result<()> {
+        let retry_at = if self.are_ends_saved(name)? {
+            self.mark_late(&name.path(&self.root))?;
+            None
+        } else {
+            Some(self.store.index().ends_saved_at())
+        };
+        self.store
+            .index()
+            .change(name.number, |file| file.mark_late_at = retry_at);
+        Ok(())
+    }
+
+    /// A running log saves its end in its hard state, and one that stops saves it in its state file.
+    fn are_ends_saved(&self, name: FileName) -> io::Result<bool> {
+        let ends =
+            |file: &SharedFile| Vec::from_iter(file.live().map(|slice| (slice.id.0, slice.offsets.end)));
+        for (shard, end) in self.inspect(name.number, ends).unwrap_or_default() {
+            if self.hard_states.of(shard).synced_to < end {
+                let state = StateFile::load(&*self.machine, &self.root, shard)?;
+                if !matches!(state, Loaded::Good(state) if state.end.offset >= end) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 
     fn write_footer(&self, name: FileName) -> io::Result<()> {

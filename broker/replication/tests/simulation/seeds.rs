@@ -111,6 +111,12 @@ fn a_restart_that_finds_the_same_damage_again_costs_the_next_id_too() {
     }
 }
 
+#[test]
+fn a_replica_that_was_not_open_notices_that_a_damaged_file_had_its_last_batches() {
+    let counts = run(582_100_160, false, Streams::Growing, Counts::default());
+    assert!(counts.lost_replicas > 0, "{counts:?}");
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Streams {
     Plain,
