@@ -101,6 +101,16 @@ fn the_mark_of_early_acks_outlasts_its_file_on_a_full_disk() {
     );
 }
 
+#[test]
+fn damage_that_a_restart_finds_again_makes_a_new_log_jump_too() {
+    assert!(
+        Run::new(531_101_433, false, Counts::default())
+            .run()
+            .named_by_check
+            > 0
+    );
+}
+
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
@@ -154,8 +164,8 @@ struct Run {
     /// Whether this run damages state files. Otherwise it damages the last batches of logs, for which only the state file proves
     /// that they were synced.
     damages_state_files: bool,
-    /// Whether a bit of a journal's entry was flipped. Any later start may find that.
-    has_flipped_journal: bool,
+    /// Whether a file of the journal was damaged. Any later start may find that.
+    has_damaged_journal: bool,
     has_corrupted_file: bool,
     /// Whether some log has not been recovered since a file was last corrupted.
     awaits_recovery: bool,
@@ -192,7 +202,7 @@ impl Run {
         Self {
             broker,
             damages_state_files: dice.one_in(2),
-            has_flipped_journal: false,
+            has_damaged_journal: false,
             has_corrupted_file: false,
             awaits_recovery: false,
             has_sync_intervals: seed % 7 == 6,
@@ -243,7 +253,7 @@ impl Run {
             } else {
                 self.dice.pick(&actions)(&mut self);
             }
-            self.allow_jumps_after_flips();
+            self.allow_jumps_after_damage();
             self.awaits_recovery &= !self.broker.shards.iter().all(|shard| shard.is_served());
         }
         self.finish()
@@ -412,14 +422,16 @@ impl Run {
             self.has_corrupted_file = true;
             self.awaits_recovery = true;
             self.counts.corrupted_files += 1;
-            self.counts.named_by_check += usize::from(self.broker.corrupt(&path, &corruption));
+            let is_named = self.broker.corrupt(&path, &corruption);
+            self.counts.named_by_check += usize::from(is_named);
+            self.has_damaged_journal |= is_named && is_journal(&path);
         }
         self.start();
     }
 
-    fn allow_jumps_after_flips(&self) {
+    fn allow_jumps_after_damage(&self) {
         for clients in self.broker.catalogue.values() {
-            clients.lock().unwrap().model.may_jump |= self.has_flipped_journal;
+            clients.lock().unwrap().model.may_jump |= self.has_damaged_journal;
         }
     }
 
@@ -526,7 +538,7 @@ impl Run {
                 let found = header.find(&self.broker.machine.state().files.inodes[inode].cached);
                 if let Some(at) = found.filter(|_| !self.dice.one_in(4)) {
                     let position = at - FRAME + self.dice.index(FRAME + entry.batch.len());
-                    self.has_flipped_journal |= is_journal(&path);
+                    self.has_damaged_journal |= is_journal(&path);
                     self.flip_in(&path, position);
                 }
             }
@@ -629,7 +641,7 @@ impl Run {
         self.settle();
         // A start must record a damaged journal in the hard states of all logs, and waits until it has the space.
         let is_waiting = |shard: &Arc<Served>| shard.log.state() == ShardState::Opening;
-        if (self.has_corrupted_file || self.has_flipped_journal) && self.broker.shards.iter().all(is_waiting)
+        if (self.has_corrupted_file || self.has_damaged_journal) && self.broker.shards.iter().all(is_waiting)
         {
             self.broker.machine.state().capacity = VOLUME;
             self.broker.tick_after(Duration::ZERO);
@@ -673,7 +685,7 @@ impl Run {
         let mut torn = 0;
         let shared = check_shared_files(&self.broker.machine, ROOT.as_ref()).unwrap();
         assert!(
-            shared.is_empty() || self.has_corrupted_file || self.has_flipped_journal,
+            shared.is_empty() || self.has_corrupted_file || self.has_damaged_journal,
             "a crash has caused {shared:?}"
         );
         let keys: Vec<ShardKey> = self.broker.shards.iter().map(|shard| shard.key).collect();
