@@ -68,8 +68,7 @@ def await_first_commit(load: TransactionLoad, work: Future[None]) -> None:
     try:
         wait_for(f"a commit of {load.topic}", lambda: load.committed or work.done())
     except RunError as error:
-        error.add_note(f"Its errors: {dict(load.errors)}")
-        raise
+        raise RunError(f"{error}. Its errors: {dict(load.errors)}") from error
     if work.done():
         work.result()
 
