@@ -63,9 +63,9 @@ impl Layout {
         !self.growths.0.is_empty()
     }
 
-    /// Whether this is the incarnation of the stream or of one of its shards. Those differ only in their lower 64 bits.
+    /// Whether this is the incarnation of the stream or of one of its shards.
     pub(crate) fn has_incarnation(&self, incarnation: Incarnation) -> bool {
-        incarnation.0 >> 64 == self.metadata.incarnation.0 >> 64
+        self.metadata.incarnation.version_of(incarnation).is_some()
     }
 
     pub(crate) fn change_to(&self, described: &Self) -> CountChange {

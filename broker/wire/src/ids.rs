@@ -110,6 +110,19 @@ identity! {
     /// when its broker starts. 0 is never an incarnation, and stands for "any" in a [`Subscribe`](crate::Subscribe).
     Incarnation
 }
+
+impl Incarnation {
+    /// The incarnation of a shard of this stream. Its `version` rises whenever the shard begins anew.
+    pub fn of_shard(self, version: u64) -> Self {
+        Self(self.0 ^ u128::from(version))
+    }
+
+    /// The inverse of [`Self::of_shard`]. `None` if `shard` belongs to another stream.
+    pub fn version_of(self, shard: Self) -> Option<u64> {
+        u64::try_from(self.0 ^ shard.0).ok()
+    }
+}
+
 identity! {
     /// The id of a producer: 128 random bits that it chooses itself.
     ProducerId
@@ -128,6 +141,15 @@ pub struct ParseIdError;
 mod tests {
     use super::*;
     use alloc::string::ToString;
+
+    #[test]
+    fn a_shards_incarnation_has_a_version_only_in_its_own_stream() {
+        let (stream, other) = (Incarnation((7 << 64) + 5), Incarnation((8 << 64) + 5));
+        for version in [0, 1, u64::MAX] {
+            assert_eq!(stream.version_of(stream.of_shard(version)), Some(version));
+            assert_eq!(other.version_of(stream.of_shard(version)), None);
+        }
+    }
 
     #[test]
     fn ids_read_what_they_write() {

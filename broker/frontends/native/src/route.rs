@@ -108,12 +108,9 @@ impl<'a> OpenRequest<'a> {
 }
 
 /// Whether `requested` is 0, the shard's current incarnation, or one that it had before.
-///
-/// A shard's incarnation is that of its stream, XOR a version that rises whenever the shard begins anew (see
-/// [`Stream::incarnation_of`]). So the same XOR gives the version back. For another stream's incarnation it gives a huge number.
 fn is_known_incarnation(requested: Incarnation, of_stream: Incarnation, current_version: u64) -> bool {
-    let requested_version = requested.0 ^ of_stream.0;
-    requested == Incarnation(0) || requested_version <= u128::from(current_version)
+    let version = of_stream.version_of(requested);
+    requested == Incarnation(0) || version.is_some_and(|version| version <= current_version)
 }
 
 /// The other broker that leads the requested shard. `None` if this broker responds itself, if only with a refusal.

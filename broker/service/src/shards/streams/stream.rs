@@ -325,7 +325,7 @@ impl Stream {
 
     /// The incarnation of a shard with this [`ShardEntry::incarnation_version`].
     pub(crate) fn incarnation_of(&self, incarnation_version: u64) -> Incarnation {
-        Incarnation(self.incarnation.0 ^ u128::from(incarnation_version))
+        self.incarnation.of_shard(incarnation_version)
     }
 
     /// Ends the shards that have moved or got a new incarnation, and opens those for which `logs` gives a place. Returns the number of
