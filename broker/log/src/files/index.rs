@@ -34,7 +34,7 @@ pub struct SharedBytes {
 
 /// A file counts as this many slices, because a start has to open it.
 const SLICES_PER_FILE: usize = 16;
-/// After this many ticks, each log has saved an end beyond the batches that it has now. It then notices their loss by itself.
+/// After this many ticks, a running log has saved an end beyond the batches that it has now. It then notices their loss by itself.
 pub(crate) const TICKS_TO_SAVE_ENDS: u64 = 3;
 
 #[derive(Debug, Default)]

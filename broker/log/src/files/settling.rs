@@ -45,6 +45,8 @@ pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(10);
 /// The segment of each log whose file and format marker are known to be durable.
 type Durable = BTreeMap<ShardKey, Offset>;
 
+pub(crate) type Ends = BTreeMap<ShardKey, Offset>;
+
 #[derive(Debug, Default)]
 pub(crate) struct Settling {
     /// Held during a step.
@@ -177,7 +179,7 @@ impl Disk {
 
     /// A log that is not open saves no end. It would not notice if it lost its last batches with a file that has a late marker.
     fn mark_late_if_ends_are_saved(&self, name: FileName) -> io::Result<()> {
-        let retry_at = if self.are_ends_saved(name)? {
+        let retry_at = if self.are_saved(&self.ends_in(name))? {
             self.mark_late(&name.path(&self.root))?;
             None
         } else {
@@ -189,11 +191,21 @@ impl Disk {
         Ok(())
     }
 
+    /// The offset at which each log's live batches in this file end.
+    pub(crate) fn ends_in(&self, name: FileName) -> Ends {
+        let mut ends = Ends::new();
+        self.inspect(name.number, |file| {
+            for slice in file.live() {
+                let end = ends.entry(slice.id.0).or_default();
+                *end = slice.offsets.end.max(*end);
+            }
+        });
+        ends
+    }
+
     /// A running log saves its end in its hard state, and one that stops saves it in its state file.
-    fn are_ends_saved(&self, name: FileName) -> io::Result<bool> {
-        let ends =
-            |file: &SharedFile| Vec::from_iter(file.live().map(|slice| (slice.id.0, slice.offsets.end)));
-        for (shard, end) in self.inspect(name.number, ends).unwrap_or_default() {
+    pub(crate) fn are_saved(&self, ends: &Ends) -> io::Result<bool> {
+        for (&shard, &end) in ends {
             if self.hard_states.of(shard).synced_to < end {
                 let state = StateFile::load(&*self.machine, &self.root, shard)?;
                 if !matches!(state, Loaded::Good(state) if state.end.offset >= end) {

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use bytes::Buf;
 use crc_fast::CrcAlgorithm;
-use felix_log::{OFFSET_JUMP, PossibleLoss, Sizes, check_shared_files};
-use felix_wire::Offset;
+use felix_log::{HardState, OFFSET_JUMP, PossibleLoss, Sizes, check_shared_files};
+use felix_wire::{Batch, Offset};
 use memchr::memmem;
 
 use crate::{
@@ -343,4 +343,45 @@ fn a_replica_finds_the_hole_of_a_lost_file_before_batches_that_were_settled() {
         assert!(!plain.broker.machine.state().files.has("logs/lost-records"));
         assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
     }
+}
+
+/// This replica never saves its end, like one that has failed or is not open. So it cannot notice by itself that batches are missing.
+fn replica_without_saved_end(entries: usize) -> (PlainLog, Batch) {
+    let mut plain = PlainLog::replica(Sizes { entries, ..SHARING }, FOR_EVER);
+    let mut append = || {
+        let batch = plain.append(records(1, 700));
+        plain.broker.settle();
+        batch
+    };
+    let [_, last] = [append(), append()];
+    (0..20).for_each(|_| tick(&plain.broker, 1));
+    (plain, last)
+}
+
+#[test]
+fn the_checkpoint_does_not_pass_batches_whose_log_has_not_saved_its_end() {
+    let (mut plain, last) = replica_without_saved_end(100);
+    plain.broker.end(POWER_LOSS);
+    let (path, file) = files(&plain.broker, "/shared-").remove(0);
+    let at = memmem::find(&file, last.bytes()).unwrap();
+    Corruption::Zeros(at - ENTRY_HEADER..at + last.len())
+        .apply(&mut plain.broker.machine.state().files, &path);
+    assert!(plain.broker.start());
+    assert_eq!(
+        plain.restart(ProcessExit::Stop).log.hard_state().committed,
+        HardState::LOST
+    );
+}
+
+#[test]
+fn a_replica_that_has_not_saved_its_end_notices_the_loss_of_a_closed_file() {
+    let (mut plain, _) = replica_without_saved_end(2);
+    plain.broker.end(POWER_LOSS);
+    let path = shared_files(&plain.broker).remove(0);
+    Corruption::Missing.apply(&mut plain.broker.machine.state().files, &path);
+    assert!(plain.broker.start());
+    assert_eq!(
+        plain.restart(ProcessExit::Stop).log.hard_state().committed,
+        HardState::LOST
+    );
 }

@@ -14,7 +14,7 @@ use crate::{
         machine::{Access, File},
         sizes::Sizes,
     },
-    files::disk::Disk,
+    files::{disk::Disk, settling::Ends},
     formats::{
         frame::FramedBatch,
         hard_state::HardStateEntry,
@@ -46,9 +46,9 @@ pub(super) struct OpenFile {
     position: u64,
     /// The end that was last recorded in the header.
     progress: u64,
-    /// The checkpoint that was last recorded in the header, and the next one with the tick at which it is due.
+    /// The checkpoint that was last recorded in the header.
     checkpoint: u64,
-    next_checkpoint: Option<(u64, u64)>,
+    next_checkpoint: Option<NextCheckpoint>,
     /// The file has reserved space up to its length.
     length: u64,
     /// The length that no crash takes back.
@@ -59,6 +59,14 @@ pub(super) struct OpenFile {
     small_bytes: u64,
     entries: usize,
     footer_bytes: u64,
+}
+
+#[derive(Debug)]
+struct NextCheckpoint {
+    position: u64,
+    /// The ends that the logs have to save first, so that each notices the loss of its batches before `position`.
+    ends: Ends,
+    due_at_tick: u64,
 }
 
 impl OpenFile {
@@ -243,20 +251,27 @@ impl OpenFile {
         }
     }
 
-    /// Moves the checkpoint on, so that damage to the entries before it affects only their own logs. An error is ignored: a later
-    /// tick tries again.
+    /// Moves the checkpoint on, so that damage to the entries before it affects only their own logs. After an error, or if a log has not
+    /// saved its end, a later tick tries again with a later position.
     pub(super) fn checkpoint(&mut self, disk: &Disk) {
         let index = disk.store.index();
         let (ticks, ends_saved_at) = (index.ticks, index.ends_saved_at());
         drop(index);
-        if let Some((position, _)) = self.next_checkpoint.take_if(|(_, due)| *due <= ticks) {
+        if let Some(NextCheckpoint { position, ends, .. }) =
+            self.next_checkpoint.take_if(|next| next.due_at_tick <= ticks)
+            && disk.are_saved(&ends).unwrap_or(false)
+        {
             let write = |()| header::write_position(&*self.file, CHECKPOINT_AT, self.name.salt, position);
             if disk.hard_states.save(disk).and_then(write).is_ok() {
                 self.checkpoint = position;
             }
         }
         if self.checkpoint < self.end {
-            self.next_checkpoint.get_or_insert((self.end, ends_saved_at));
+            self.next_checkpoint.get_or_insert_with(|| NextCheckpoint {
+                position: self.end,
+                ends: disk.ends_in(self.name),
+                due_at_tick: ends_saved_at,
+            });
         }
     }
 
