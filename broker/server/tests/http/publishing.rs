@@ -10,7 +10,7 @@ use tokio::{
 
 use super::{PUBLISH, RECORDS, broker, broker_of, connect, fields};
 use crate::{
-    authentication::setup::put_stream,
+    authentication::setup::{get, put, put_stream},
     support::{
         http_client::{LINES, key_of_shard},
         until_metric, within,
@@ -179,6 +179,26 @@ async fn records_that_wait_in_the_publisher_do_not_reach_the_next_stream() {
         recreate
     );
     assert_ne!(uploaded.status, 200);
+    assert_eq!(http.send(PUBLISH, &[], "new").await.ok()["offset"], 0);
+}
+
+#[tokio::test]
+async fn records_that_wait_while_a_memory_stream_grows_are_reported_and_the_next_write_is_stored() {
+    let (broker, mut http) = broker(json!({"class": "memory", "publishBytesPerSecond": 4096})).await;
+    let mut uploader = connect(&broker).await;
+    let grow = async {
+        until_metric(&broker, THROTTLED, |times| times > 0).await;
+        let owner = get(&broker, "streams/orders").await["stream"]["owner"].take();
+        let body = json!({"owner": owner, "spec": {"class": "memory", "shards": 2}});
+        assert_eq!(
+            put(&broker, "streams/orders?discardRecords=true", body).await.0,
+            200
+        );
+    };
+    let (uploaded, ()) = tokio::join!(uploader.send(PUBLISH, &[LINES], lines_of_1000_bytes(100)), grow);
+    let problem = uploaded.json();
+    assert_eq!(problem["code"], "StreamEnded", "{problem}");
+    assert_eq!(problem["lines"]["notStored"][0]["to"], 100, "{problem}");
     assert_eq!(http.send(PUBLISH, &[], "new").await.ok()["offset"], 0);
 }
 
