@@ -361,7 +361,8 @@ fn replica_without_saved_end(entries: usize) -> (PlainLog, Batch) {
 #[test]
 fn the_checkpoint_does_not_pass_batches_whose_log_has_not_saved_its_end() {
     let (mut plain, last) = replica_without_saved_end(100);
-    plain.broker.end(POWER_LOSS);
+    // A power loss would take the checkpoint, which only the next commit syncs.
+    plain.broker.end(ProcessExit::Kill);
     let (path, file) = files(&plain.broker, "/shared-").remove(0);
     let at = memmem::find(&file, last.bytes()).unwrap();
     Corruption::Zeros(at - ENTRY_HEADER..at + last.len())
