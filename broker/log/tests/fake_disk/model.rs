@@ -225,7 +225,10 @@ impl Model {
     /// `padding` is the most bytes of headers and padding that the remaining segments can have. Retention counts them too.
     pub(crate) fn removed_below(&mut self, offset: Offset, padding: usize, now: Duration) {
         let removed = self.within(self.removed.min(offset)..offset);
-        let newest = removed.iter().rfind(|entry| !entry.is_missing);
+        // The time of a damaged batch may be lost with it.
+        let newest = removed
+            .iter()
+            .rfind(|entry| !entry.is_missing && !entry.is_flipped);
         let is_old =
             self.ages_are_unknown || newest.is_none_or(|newest| now - newest.taken_at >= self.retention.age);
         let bytes = padding + self.bytes_within(offset..self.end());

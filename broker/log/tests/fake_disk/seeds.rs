@@ -111,6 +111,11 @@ fn damage_that_a_restart_finds_again_makes_a_new_log_jump_too() {
     );
 }
 
+#[test]
+fn a_damaged_batch_keeps_no_segment_from_expiring() {
+    assert!(Run::new(3_089_600_417, false, Counts::default()).run().restarts > 0);
+}
+
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
