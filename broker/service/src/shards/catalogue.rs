@@ -6,7 +6,8 @@ use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use felix_catalogue::{Catalogue, ChangeError, Store, SwapError};
 use tokio::{
-    sync::{Mutex, watch},
+    sync::{Mutex, OwnedMutexGuard, watch},
+    task::JoinHandle,
     time,
 };
 
@@ -218,10 +219,24 @@ impl CatalogueService {
         if next.version() == seen.version() {
             return Ok((outcome, seen));
         }
+        let swapped = self
+            .spawn_swap(changing, seen, next)
+            .await
+            .map_err(|error| SwapError::Unknown(error.to_string()))??;
+        Ok((outcome, swapped))
+    }
+
+    /// This is not generic, so that the task is compiled once and not for each kind of change.
+    fn spawn_swap(
+        &self,
+        changing: OwnedMutexGuard<()>,
+        seen: Arc<Catalogue>,
+        next: Catalogue,
+    ) -> JoinHandle<Result<Arc<Catalogue>, CatalogueError>> {
         let store = Arc::clone(&self.store);
         let streams = Arc::clone(&self.streams);
         let applied = self.applied.subscribe();
-        let swapping = tokio::spawn(essential("catalogue change", async move {
+        tokio::spawn(essential("catalogue change", async move {
             let _changing = changing;
             let swapped = if streams.has_peers() {
                 // The follower of each broker makes the folders of new shards.
@@ -231,12 +246,8 @@ impl CatalogueService {
             };
             // After a timeout the change is still stored, so it is no failure.
             until_applied(&streams, applied, swapped.version()).await;
-            Ok::<_, CatalogueError>(swapped)
-        }));
-        let swapped = swapping
-            .await
-            .map_err(|error| SwapError::Unknown(error.to_string()))??;
-        Ok((outcome, swapped))
+            Ok(swapped)
+        }))
     }
 }
 
