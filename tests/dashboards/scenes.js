@@ -38,7 +38,7 @@ const healthy = {
       file: "stream.json",
       chosen: { stream: "payments" },
       figures: { "Records: published": SOME, "Records: delivered": SOME },
-      empty: ["Throttled", "Records dropped", "Age of the oldest id", "Oldest open transaction"],
+      empty: ["Throttled", "Records dropped", "Stopped groups", "Age of the oldest id", "Oldest open transaction"],
     },
     "kafka-stream": {
       file: "stream.json",
@@ -48,7 +48,14 @@ const healthy = {
     jobs: {
       file: "stream.json",
       chosen: { stream: "reminders" },
-      empty: ["Throttled", "Records dropped", "Subscriber lag", "Lag of named subscriptions", "Oldest open transaction"],
+      empty: [
+        "Throttled",
+        "Records dropped",
+        "Subscriber lag",
+        "Lag of named subscriptions",
+        "Stopped groups",
+        "Oldest open transaction",
+      ],
     },
     brokers: { file: "broker-details.json", empty: ["Age of issuers' keys", "Kafka errors"] },
     sweep: { file: "benchmark-sweeps.json", empty: [] },
