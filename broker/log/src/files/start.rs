@@ -16,7 +16,7 @@ use crate::{
     },
     formats::{
         damage::PossibleLoss,
-        hard_state::{self, HardStateEntry},
+        hard_state::{self, HardState, HardStateEntry},
         journal::header::{PROGRESS_AT, write_position},
         markers::LOST_RECORDS,
         segment_header::{BLOCK, ZEROS},
@@ -68,6 +68,7 @@ pub(crate) fn start(disk: &Disk, failures: &mut Failures) -> io::Result<()> {
     } else if !replayed_hard_states.is_empty() {
         save_hard_states(disk, &replayed_hard_states)?;
     }
+    save_ends(disk, &files)?;
     let lost_records = disk.root.join(LOST_RECORDS);
     let is_new_loss = audit
         .damage
@@ -150,12 +151,32 @@ fn sync_last_commit(file: &dyn File, name: FileName, scanned: &Scanned) -> io::R
     Ok(())
 }
 
-fn save_hard_states(disk: &Disk, replayed: &[HardStateEntry]) -> io::Result<()> {
+/// Saves the ends that the logs without replicas had not saved before the crash. Only their slices show those ends, and a slice may be
+/// settled before its log opens. Damage to its batches would then look like a torn write.
+fn save_ends(disk: &Disk, files: &[SharedFile]) -> io::Result<()> {
+    let mut raised = Vec::new();
+    let recent = files.iter().filter(|file| file.mark_late_at.is_some());
+    for slice in recent.flat_map(SharedFile::live) {
+        let (shard, synced_to) = (slice.id.0, slice.offsets.end);
+        let saved = disk.hard_states.of(shard);
+        if saved.replica == 0 && saved.synced_to < synced_to {
+            let entry = disk
+                .hard_states
+                .new_entry(shard, HardState { synced_to, ..saved });
+            disk.hard_states.merge([entry]);
+            raised.push(entry);
+        }
+    }
+    if raised.is_empty() {
+        return Ok(());
+    }
+    save_hard_states(disk, &raised)
+}
+
+fn save_hard_states(disk: &Disk, new: &[HardStateEntry]) -> io::Result<()> {
     match disk.hard_states.save(disk) {
         // Logs without replicas must be able to open on a full disk.
-        Err(error) if is_out_of_space(&error) && !replayed.iter().any(HardStateEntry::is_of_replica) => {
-            Ok(())
-        }
+        Err(error) if is_out_of_space(&error) && !new.iter().any(HardStateEntry::is_of_replica) => Ok(()),
         saved => saved,
     }
 }

@@ -32,8 +32,6 @@ impl Broker {
             .filter(|_| matches!(corruption, Corruption::Missing))
             .and_then(|segment| contents(&state.files, &segment))
             .filter(|segment| !is_direct_segment(segment));
-        // Without holes, the repair of one log settles the slices of others before they open. Their damage is then in their own files.
-        let may_be_settled = !state.can_punch;
         drop(state);
         if matches!(corruption, Corruption::Missing) {
             self.record_missing_segment(path);
@@ -83,7 +81,7 @@ impl Broker {
                     )
                     .is_some();
                 let is_recent = entry.offsets.end > model.checkpointed;
-                if (is_hit || is_behind_hit) && is_recent && (looks_torn || may_be_settled) {
+                if (is_hit || is_behind_hit) && is_recent && looks_torn {
                     model.may_end_at.get_or_insert(entry.offsets.start);
                 }
                 entry.is_flipped |= is_named && (is_hit || (follows_loss && (is_recent || is_journal)));

@@ -11,8 +11,8 @@ use std::{
 use bytes::BytesMut;
 use crc_fast::CrcAlgorithm;
 use felix_log::{
-    BatchKind, End, Export, Import, LogListener, Machine, Read, Reader, Replayed, Retention, ShardKey,
-    ShardLog, Sizes,
+    BatchKind, End, Export, HardState, Import, LogListener, Machine, Read, Reader, Replayed, Retention,
+    ShardKey, ShardLog, Sizes,
 };
 use felix_wire::{Batch, BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, ShardId, Stamp};
 
@@ -91,7 +91,14 @@ impl PlainLog {
 
     /// A log that may be truncated anywhere.
     pub(crate) fn replica(sizes: Sizes, retention: Retention) -> Self {
-        Self::create(sizes, retention, true)
+        let plain = Self::create(sizes, retention, true);
+        // A start tells a replica from other logs by its id.
+        plain.log.save_hard_state(HardState {
+            replica: 1,
+            ..HardState::default()
+        });
+        plain.broker.settle();
+        plain
     }
 
     fn create(sizes: Sizes, retention: Retention, is_replicated: bool) -> Self {

@@ -116,11 +116,6 @@ fn a_damaged_batch_keeps_no_segment_from_expiring() {
     assert!(Run::new(3_089_600_417, false, Counts::default()).run().restarts > 0);
 }
 
-#[test]
-fn damage_to_the_last_second_looks_torn_if_it_is_settled_before_its_log_opens() {
-    assert!(Run::new(204_464, false, Counts::default()).run().corrupted_files > 0);
-}
-
 /// What the runs have come across. The states of logs are counted when a process ends.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {

@@ -386,3 +386,36 @@ fn a_replica_that_has_not_saved_its_end_notices_the_loss_of_a_closed_file() {
         HardState::LOST
     );
 }
+
+#[test]
+fn a_log_notices_damage_to_its_last_batches_although_they_are_settled_before_it_opens() {
+    let mut broker = broker(
+        1,
+        Sizes {
+            entries: 6,
+            ..SHARING
+        },
+    );
+    broker.machine.state().can_punch = false;
+    broker.create(2, FOR_EVER);
+    broker.settle();
+    (0..3).for_each(|_| assert!(publish(&broker, 0..2, 400)));
+    // This commit closes the file.
+    assert!(publish(&broker, 2..3, SMALL));
+    let [late, other] = [0, 1].map(|shard| broker.shards[shard].key);
+    broker.end(POWER_LOSS);
+    let (path, file) = files(&broker, "/shared-").remove(0);
+    assert!(broker.corrupt(&path, &Corruption::Zeros(HEADER..footer_at(&file))));
+
+    let clients = broker.catalogue.remove(&late).unwrap();
+    broker.resume();
+    // Without holes, erasing a stream settles the slices of all others.
+    broker.delete(other.incarnation);
+    broker.settle();
+    assert!(!shared_files(&broker).contains(&path));
+    broker.end(POWER_LOSS);
+    broker.catalogue.insert(late, clients);
+    broker.resume();
+    read_all(&broker);
+    assert_eq!(damaged(&broker, 0)[0].0, 0);
+}
