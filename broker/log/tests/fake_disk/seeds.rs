@@ -92,16 +92,6 @@ fn a_batch_that_is_lost_before_its_ack_keeps_no_segment_from_expiring() {
 }
 
 #[test]
-fn the_mark_of_early_acks_outlasts_its_file_on_a_full_disk() {
-    assert!(
-        Run::new(7_004_479, false, Counts::default())
-            .run()
-            .jumps_after_early_acks
-            > 0
-    );
-}
-
-#[test]
 fn damage_that_a_restart_finds_again_makes_a_new_log_jump_too() {
     assert!(
         Run::new(531_101_433, false, Counts::default())

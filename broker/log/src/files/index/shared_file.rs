@@ -229,3 +229,38 @@ impl SharedFile {
         self.slices.binary_search_by_key(&id, |slice| slice.id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::{Incarnation, ShardId};
+
+    use super::*;
+    use crate::HardState;
+
+    #[test]
+    fn a_full_disk_may_drop_the_end_of_a_log_but_not_its_mark_of_early_acks() {
+        for (vote, expected) in [
+            (0, HardStatesIn::Optional),
+            (HardState::ACKS_EARLY, HardStatesIn::Required),
+        ] {
+            let name = FileName {
+                number: 1,
+                salt: Default::default(),
+                is_held: false,
+            };
+            let mut file = SharedFile::new(name, Vec::new());
+            file.note_hard_states(&[HardStateEntry {
+                shard: ShardKey {
+                    incarnation: Incarnation(1),
+                    shard: ShardId(0),
+                },
+                serial: 1,
+                hard_state: HardState {
+                    vote,
+                    ..HardState::default()
+                },
+            }]);
+            assert_eq!(file.hard_states, expected);
+        }
+    }
+}
