@@ -235,7 +235,7 @@ mod tests {
     use felix_wire::{Incarnation, ShardId};
 
     use super::*;
-    use crate::HardState;
+    use crate::formats::hard_state::HardState;
 
     #[test]
     fn a_full_disk_may_drop_the_end_of_a_log_but_not_its_mark_of_early_acks() {
