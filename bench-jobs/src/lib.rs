@@ -72,9 +72,10 @@ fn run_program(
         Ok(runtime) => {
             // Spawned on a worker, because a task on the main thread would be woken across threads for every acknowledgement.
             let running = runtime.spawn(work);
-            runtime
-                .block_on(running)
-                .map_or(FAILED, |ended| ended.unwrap_or_else(report))
+            let ended = runtime.block_on(running);
+            // Clients may warn when their tasks end, and the operator quotes the last line.
+            drop(runtime);
+            ended.map_or(FAILED, |ended| ended.unwrap_or_else(report))
         }
         Err(error) => report(error.into()),
     })
