@@ -93,9 +93,8 @@ pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> S
     let workload = &run.workload;
     let mut invalid = object["invalid"].as_str().map(String::from);
     let mut warnings = Vec::from_iter(printed::warnings(object));
-    // These keep the brokers busy on purpose, so publishers on the same cores are often late. Their rates hold all the same.
-    let saturates = workload.sweep.is_preset() || workload.sweep == Sweep::Rate;
-    if saturates && invalid.take().is_some() {
+    // A preset keeps the brokers busy on purpose, so publishers on the same cores are often late. Its rates hold all the same.
+    if workload.sweep.is_preset() && invalid.take().is_some() {
         warnings.push(
             "the benchmark itself sent late, which the latencies include: give it cores of its own".into(),
         );
@@ -162,7 +161,6 @@ mod tests {
 
     use super::super::plan::Workload;
     use super::*;
-    use crate::results::sweep::points::{Knee, points};
 
     fn line_of(sweep: Sweep, x: u64, object: &Value) -> SweepLine {
         let run = Run {
@@ -191,20 +189,9 @@ mod tests {
     #[test]
     fn a_late_generator_only_causes_a_warning_in_a_preset() {
         let [preset, other] =
-            [Sweep::Backlog, Sweep::Topics].map(|sweep| line_of(sweep, 50, &json!({"invalid": "late"})));
+            [Sweep::Backlog, Sweep::Rate].map(|sweep| line_of(sweep, 50, &json!({"invalid": "late"})));
         assert!(preset.is_usable() && preset.warnings[0].contains("sent late"));
         assert!(!other.is_usable());
-    }
-
-    #[test]
-    fn the_deliveries_of_a_late_generator_count_for_the_knee() {
-        let lines = [(1000, 499_000.0), (2000, 700_000.0)].map(|(x, delivered)| {
-            let object = json!({"invalid": "late", "deliveriesPerSecond": delivered});
-            line_of(Sweep::Rate, x, &object)
-        });
-        let knee = Knee::of(System::Felix, &points(&lines));
-        assert_eq!((knee.sustained, knee.backlog), (Some(1000), Some(2000)));
-        assert!(lines[0].warnings[0].contains("sent late"));
     }
 
     #[test]

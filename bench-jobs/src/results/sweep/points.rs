@@ -75,6 +75,16 @@ impl Point<'_> {
         2 * self.count(|trial| trial.is_usable() && trial.has_backlog()) > self.count(SweepLine::is_usable)
     }
 
+    /// Whether at least half of the trials had no backlog. Invalid trials decide only if none is usable: they have no valid latency,
+    /// but their deliveries are counted. `None` if all have failed.
+    fn keeps_up(&self) -> Option<bool> {
+        if self.count(SweepLine::is_usable) > 0 {
+            return Some(!self.has_backlog());
+        }
+        let behind = self.count(|trial| trial.failure.is_none() && trial.has_backlog());
+        (self.invalid() > 0).then(|| 2 * behind <= self.invalid())
+    }
+
     /// The number of trials that failed.
     pub(crate) fn failed(&self) -> usize {
         self.count(|trial| trial.failure.is_some())
@@ -100,24 +110,22 @@ impl Point<'_> {
 }
 
 impl Knee {
-    /// The knee of a system in the sweep `rate`. Other points are ignored, and so are those without a usable trial. A rate at which a
-    /// trial has failed is not sustained.
+    /// The knee of a system in the sweep `rate`. Other points are ignored. A rate at which a trial has failed is not sustained.
     pub(crate) fn of(system: System, points: &[Point<'_>]) -> Self {
         let own = points
             .iter()
             .filter(|point| point.sweep == Sweep::Rate && point.system == system);
-        let rates = |has_backlog| {
-            let usable = own.clone().filter(|point| point.count(SweepLine::is_usable) > 0);
-            usable
-                .filter(move |point| point.has_backlog() == has_backlog)
+        let rates = |keeps_up| {
+            own.clone()
+                .filter(move |point| point.keeps_up() == Some(keeps_up))
                 .map(|point| point.x)
         };
         let has_failed = |rate: u64| own.clone().any(|point| point.x == rate && point.failed() > 0);
-        let sustained = rates(false).filter(|rate| !has_failed(*rate)).max();
+        let sustained = rates(true).filter(|rate| !has_failed(*rate)).max();
         Self {
             sustained,
             // A backlog below a rate that was sustained is a disturbance, not the limit of the system.
-            backlog: rates(true).filter(|rate| Some(*rate) > sustained).min(),
+            backlog: rates(false).filter(|rate| Some(*rate) > sustained).min(),
         }
     }
 
@@ -155,7 +163,21 @@ mod tests {
     }
 
     #[test]
-    fn neither_invalid_nor_failed_trials_make_a_rate_sustained() {
+    fn where_all_trials_are_invalid_their_deliveries_decide_and_their_latencies_are_left_out() {
+        let lines = [(1000, 499_000.0), (2000, 700_000.0)].map(|(x, delivered)| {
+            let mut line = run(x, 1.0, false);
+            line.figures.records_per_second = Some(delivered);
+            line.invalid = Some("late".into());
+            line
+        });
+        let points = points(&lines);
+        let knee = Knee::of(System::Felix, &points);
+        assert_eq!((knee.sustained, knee.backlog), (Some(1000), Some(2000)));
+        assert_eq!(points[0].spread(Figure::P99), None);
+    }
+
+    #[test]
+    fn invalid_trials_outvote_no_backlog_and_a_rate_with_a_failure_is_not_sustained() {
         let mut lines = [
             (1000, false),
             (2000, false),
