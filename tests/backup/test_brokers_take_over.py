@@ -1,4 +1,4 @@
-"""The broker that `felix` talks to ends or hangs in the middle of a run or a restore, and the two others serve."""
+"""The broker that `felix` talks to ends or hangs in the middle of a run or a restore, and the two others serve, or there are none."""
 
 import signal
 import threading
@@ -49,3 +49,21 @@ def test_the_other_brokers_take_over(how: signal.Signals, tmp_path: Path) -> Non
         brokers.start(1)
         brokers.wait_until_serving()
         assert sum("offset" in record for record in tail(brokers, "copy")) == 30
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP])
+def test_without_any_broker_the_timeouts_of_the_shards_do_not_add_up(how: signal.Signals, tmp_path: Path) -> None:
+    """Their sum would exceed the deadline of a process."""
+    bucket = Bucket()
+    with running(felix_program("felix-broker"), tmp_path, 1) as brokers, bucket.served() as store:
+        brokers.create_stream("orders", {"class": "durable", "shards": 256})
+        felix(brokers, "publish", "orders", "-K", "=", given="".join(f"{key}=beer\n" for key in range(3000)))
+        is_hit = hit_first_broker(brokers, bucket, how)
+        assert "stream orders" in store.run(brokers, "backup", "URL", "--timeout=4s", code=3)
+        assert is_hit.is_set()
+
+        bucket.interfere = lambda _: None
+        brokers.start(1)
+        brokers.wait_until_serving()
+        store.run(brokers, "backup", "URL")
+        assert "3000 records" in store.run(brokers, "restore", "URL", "orders", "--as=copy").replace(",", "")

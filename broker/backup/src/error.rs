@@ -22,6 +22,12 @@ impl Error {
             Self::Permanent(_) | Self::Damaged(_) => false,
         }
     }
+
+    /// Whether no broker has responded to a request of the admin API.
+    pub(crate) const fn is_unanswered(&self) -> bool {
+        use felix_admin::Error::{Timeout, Unreachable};
+        matches!(self, Self::Admin(Unreachable { .. } | Timeout { .. }))
+    }
 }
 
 impl From<felix_admin::Error> for Error {

@@ -179,6 +179,9 @@ impl Source for Brokers<'_> {
     }
 
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
+        if self.cluster.is_lost() {
+            return Err(unavailable(task.number));
+        }
         let copy = ShardCopy {
             client: self.client,
             store,
@@ -199,10 +202,15 @@ impl Source for Brokers<'_> {
             }
             Ok(copied)
         };
-        tokio::select! {
+        let copied = tokio::select! {
             copied = copied => copied,
             () = self.until_unavailable(&task.entry.name, task.number) => Err(unavailable(task.number)),
+        };
+        if copied.as_ref().is_err_and(Error::may_pass) {
+            // This finds out whether the cluster is lost, so that the other copies need not wait for a timeout each.
+            self.cluster.stream(&task.entry.name).await?;
         }
+        copied
     }
 }
 
