@@ -10,7 +10,7 @@ import sweeps
 import target_rows
 from comparisons import Comparison
 from measured import Measured, cell
-from method import LATER, NOT_MEASURED
+from method import LATER, NOT_MEASURED, other_release_of_wide
 from overview import KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, codec_tables, disturbed, label, mark
 from tables import bullets
 from text import amount, digits, factor, listed, paragraphs, ratio_text, table
@@ -79,6 +79,7 @@ def speed_table(measured: Measured) -> str:
     return paragraphs(
         table(["workload", "Felix:", "other side", "ratio:"], map(row, rows)),
         disturbed(rows),
+        other_release_of_wide(measured),
         later if any(one.is_later for one in rows) else "",
     )
 

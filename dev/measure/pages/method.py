@@ -39,6 +39,14 @@ def machine(measured: Measured) -> str:
     )
 
 
+def other_release_of_wide(measured: Measured) -> str:
+    """A warning if the comparison with many shards, which can be published by itself, is of another release than the rest."""
+    versions = {line["tool"]["version"] for line in measured.lines if "tool" in line}
+    if not measured.wide or not versions or (version := measured.wide.setup.felix.split()[0]) in versions:
+        return ""
+    return f"The rates with many shards are of Felix {version} on another machine, so compare only their ratios with the others."
+
+
 def trials(lines: list[Line]) -> str:
     """Each trial is counted once: as failed, as invalid, or as one that counts."""
     failed = [line for line in lines if line.get("failure") or not line.get("result", {}).get("passed", True)]

@@ -9,7 +9,7 @@ import matrix
 import sweeps
 from comparisons import Comparison, has_busy_warning
 from measured import ARCHIVE, Measured
-from method import LATER, NOT_MEASURED, machine
+from method import LATER, NOT_MEASURED, machine, other_release_of_wide
 from plan import BROKERS, FORMS
 from results import Figure, Results, Spread, brokers_text
 from tables import bullets
@@ -260,6 +260,7 @@ def wide(measured: Measured) -> str:
         f"## {WIDE_TITLE}",
         many_shards.workload(results),
         many_shards.method(results),
+        other_release_of_wide(measured),
         kafka_doubts(results),
         comparison_table(one for one in measured.comparisons if one.section == many_shards.SECTION),
         many_shards.warned_runs(results),

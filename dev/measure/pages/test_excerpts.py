@@ -32,6 +32,13 @@ def test_a_defeat_with_many_shards_is_in_the_table_and_among_the_defeats() -> No
     assert "Kafka is up to 2.0 times as fast." in excerpts.defeats(measured)
 
 
+def test_the_table_says_if_many_shards_were_measured_with_another_release() -> None:
+    wide = made_up_wide("felix")
+    for version, is_other in ((wide.setup.felix.split()[0], False), ("99.0.0", True)):
+        measured = Measured(SETUP, lines=[{"tool": {"version": version}}], comparisons=list(many_shards.comparisons(wide)), wide=wide)
+        assert ("on another machine" in excerpts.speed_table(measured)) == is_other
+
+
 def test_the_developers_page_has_the_table_of_targets() -> None:
     told = plain(excerpts.targets(Measured(SETUP, targets=made_up_targets())))
     assert "| 4 publishers on 100 shards | 300/s | 200/s | Kafka | 1.50 (1.50–1.50), **missed** | 3 | ≥ 2 |" in told
