@@ -1,4 +1,4 @@
-"""The broker that `felix` talks to ends or hangs in the middle of a run or a restore, and the two others serve, or there are none."""
+"""The broker that `felix` talks to ends or hangs in the middle of a run or a restore, with and without others that serve."""
 
 import signal
 import threading

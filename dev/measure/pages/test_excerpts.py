@@ -35,7 +35,9 @@ def test_a_defeat_with_many_shards_is_in_the_table_and_among_the_defeats() -> No
 def test_the_table_says_if_many_shards_were_measured_with_another_release() -> None:
     wide = made_up_wide("felix")
     for version, is_other in ((wide.setup.felix.split()[0], False), ("99.0.0", True)):
-        measured = Measured(SETUP, lines=[{"tool": {"version": version}}], comparisons=list(many_shards.comparisons(wide)), wide=wide)
+        measured = Measured(
+            SETUP, lines=[{"tool": {"version": version}}], comparisons=list(many_shards.comparisons(wide)), wide=wide
+        )
         assert ("on another machine" in excerpts.speed_table(measured)) == is_other
 
 
