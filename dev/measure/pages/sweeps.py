@@ -182,4 +182,4 @@ def knees(measured: Measured) -> str:
     rows = [row for row in measured.tables.get("knee", []) if row["System"] != "channels"]
     found = " ".join(f"The knee of {name_of(row)} is {row['Knee']}." for row in rows)
     return f"""{found} The chart has no point where the benchmark itself sent late in each trial.
-[knee.csv](figures/knee.csv) has the deliveries and the latency at each knee."""
+[knee.csv](figures/knee.csv) has the deliveries and the latency at each knee, if a trial there was valid."""
