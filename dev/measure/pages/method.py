@@ -44,7 +44,10 @@ def other_release_of_wide(measured: Measured) -> str:
     versions = {line["tool"]["version"] for line in measured.lines if "tool" in line}
     if not measured.wide or not versions or (version := measured.wide.setup.felix.split()[0]) in versions:
         return ""
-    return f"The rates with many shards are of Felix {version} on another machine, so compare only their ratios with the others."
+    return (
+        f"The comparison with many shards was measured with Felix {version} on another machine. "
+        "Do not compare its rates with those of the other workloads."
+    )
 
 
 def trials(lines: list[Line]) -> str:

@@ -181,5 +181,5 @@ def beside_peers(measured: Measured, sweep: Sweep) -> str:
 def knees(measured: Measured) -> str:
     rows = [row for row in measured.tables.get("knee", []) if row["System"] != "channels"]
     found = " ".join(f"The knee of {name_of(row)} is {row['Knee']}." for row in rows)
-    return f"""{found} The chart has no point where the benchmark itself sent late in each trial.
-[knee.csv](figures/knee.csv) has the deliveries and the latency at each knee, if a trial there was valid."""
+    return f"""{found} [knee.csv](figures/knee.csv) has the deliveries and the latency at each knee.
+If the benchmark itself sent late in all trials at a rate, that file and the chart have no figure for this rate."""
