@@ -11,7 +11,7 @@ pub(crate) mod source;
 mod streams;
 mod transactions;
 
-use std::{collections::BTreeMap, sync::atomic::AtomicBool, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use felix_client::{Builder, Client};
@@ -72,12 +72,7 @@ pub async fn back_up(
     store: &Store,
     options: BackupOptions,
 ) -> Result<BackedUp, Error> {
-    let brokers = Brokers {
-        cluster,
-        client,
-        has_lost_shard: AtomicBool::new(false),
-    };
-    run(&brokers, store, options).await
+    run(&Brokers::new(cluster, client), store, options).await
 }
 
 /// Backs up what is available at once. If streams have failed and come back within the timeout, it makes another backup.
@@ -96,8 +91,10 @@ pub(crate) async fn run(
     let mut pause = pauses.next().unwrap_or_default();
     while failed.values().any(Error::may_pass) && began.elapsed() + pause < source.timeout() {
         sleep(pause).await;
-        let Ok(streams) = source.streams().await else {
-            break;
+        let streams = match source.streams().await {
+            Ok(streams) => streams,
+            Err(error) if error.may_pass() => continue,
+            Err(_) => break,
         };
         let mut served = streams.iter().filter(|stream| stream.waiting_shards.is_empty());
         if served.any(|stream| failed.get(&stream.name).is_some_and(Error::may_pass)) {

@@ -1,9 +1,6 @@
 //! The admin API of the cluster, with retries while a broker restarts or a shard gets another leader.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::time::Duration;
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
 use tokio::time::{Instant, sleep};
@@ -18,25 +15,9 @@ pub struct Cluster {
     pub admin: felix_admin::Client,
     /// How long it may be unavailable.
     pub timeout: Duration,
-    is_lost: AtomicBool,
 }
 
 impl Cluster {
-    /// It may be unavailable for the `timeout`.
-    #[must_use]
-    pub const fn new(admin: felix_admin::Client, timeout: Duration) -> Self {
-        Self {
-            admin,
-            timeout,
-            is_lost: AtomicBool::new(false),
-        }
-    }
-
-    /// Whether no broker has responded for a whole timeout, nor since.
-    pub(crate) fn is_lost(&self) -> bool {
-        self.is_lost.load(Relaxed)
-    }
-
     /// The streams that the cluster has, and the names of those that are being restored.
     ///
     /// # Errors
@@ -66,25 +47,22 @@ impl Cluster {
         Ok(date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok()))
     }
 
-    /// Repeats `attempt` after errors of the admin API that may pass, until the timeout has passed since the first. A lost cluster gets
-    /// one attempt, or the timeouts of a run's requests would add up.
+    /// Repeats `attempt` after errors of the admin API that may pass, until the timeout has passed since the first.
     pub(crate) async fn retry<T, E: Into<Error>>(
         &self,
         attempt: impl AsyncFn() -> Result<T, E>,
     ) -> Result<T, Error> {
         let mut first_failure = None;
         loop {
-            let outcome = attempt().await.map_err(Into::into);
-            let is_unanswered = outcome.as_ref().is_err_and(Error::is_unanswered);
-            let may_pass = matches!(&outcome, Err(Error::Admin(error)) if error.is_retryable());
-            if !may_pass
-                || (is_unanswered && self.is_lost())
-                || first_failure.get_or_insert_with(Instant::now).elapsed() >= self.timeout
-            {
-                self.is_lost.store(is_unanswered, Relaxed);
-                return outcome;
+            match attempt().await.map_err(Into::into) {
+                Err(Error::Admin(error))
+                    if error.is_retryable()
+                        && first_failure.get_or_insert_with(Instant::now).elapsed() < self.timeout =>
+                {
+                    sleep(RETRY_PAUSE).await;
+                }
+                outcome => return outcome,
             }
-            sleep(RETRY_PAUSE).await;
         }
     }
 }

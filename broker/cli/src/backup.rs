@@ -299,8 +299,10 @@ fn open(url: Location, options: Options) -> Result<Store, Failure> {
 
 fn cluster(connection: &Connection, options: Options) -> Result<Cluster, Failure> {
     connection.check_admin_is_known()?;
-    let timeout = options.timeout.unwrap_or(RESPONSE_TIMEOUT);
-    Ok(Cluster::new(connection.admin(options)?, timeout))
+    Ok(Cluster {
+        admin: connection.admin(options)?,
+        timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
+    })
 }
 
 /// Reads all manifests. `if_empty` is the exit code for a store without a backup.

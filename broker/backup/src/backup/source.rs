@@ -69,10 +69,12 @@ pub(crate) trait Source {
 }
 
 pub(super) struct Brokers<'a> {
-    pub(super) cluster: &'a Cluster,
-    pub(super) client: &'a Client,
+    cluster: &'a Cluster,
+    client: &'a Client,
     /// Set once a shard has become unavailable during its copy. The next ones may be on the same broker.
-    pub(super) has_lost_shard: AtomicBool,
+    has_lost_shard: AtomicBool,
+    /// Set if no broker has responded since a copy failed. Nothing waits for them then, or the timeouts would add up.
+    has_lost_cluster: AtomicBool,
 }
 
 impl Source for Brokers<'_> {
@@ -109,7 +111,11 @@ impl Source for Brokers<'_> {
 
     async fn streams(&self) -> Result<Vec<Stream<Value>>, Error> {
         let list = async || self.cluster.admin.get(paths::STREAMS).await;
-        let StreamList::<Value> { mut streams, .. } = self.cluster.retry(list).await?;
+        let StreamList::<Value> { mut streams, .. } = if self.has_lost_cluster.load(Relaxed) {
+            self.note_response(list().await)?
+        } else {
+            self.cluster.retry(list).await?
+        };
         // The stream of Kafka's groups has a name that no client may use. Its offsets are backed up as positions.
         streams.retain(|stream| stream.storage.is_some() && StreamName::new(&stream.name).is_ok());
         streams.retain(|stream| !is_benchmark_stream(&stream.name));
@@ -117,6 +123,7 @@ impl Source for Brokers<'_> {
     }
 
     async fn markers(&self) -> Result<BTreeMap<String, Markers>, Error> {
+        self.check_is_reachable()?;
         transactions::markers(self.cluster).await
     }
 
@@ -179,9 +186,7 @@ impl Source for Brokers<'_> {
     }
 
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
-        if self.cluster.is_lost() {
-            return Err(unavailable(task.number));
-        }
+        self.check_is_reachable()?;
         let copy = ShardCopy {
             client: self.client,
             store,
@@ -207,14 +212,39 @@ impl Source for Brokers<'_> {
             () = self.until_unavailable(&task.entry.name, task.number) => Err(unavailable(task.number)),
         };
         if copied.as_ref().is_err_and(Error::may_pass) {
-            // This finds out whether the cluster is lost, so that the other copies need not wait for a timeout each.
-            self.cluster.stream(&task.entry.name).await?;
+            self.note_response(self.cluster.admin.broker().await)?;
         }
         copied
     }
 }
 
-impl Brokers<'_> {
+impl<'a> Brokers<'a> {
+    pub(super) const fn new(cluster: &'a Cluster, client: &'a Client) -> Self {
+        Self {
+            cluster,
+            client,
+            has_lost_shard: AtomicBool::new(false),
+            has_lost_cluster: AtomicBool::new(false),
+        }
+    }
+
+    /// Remembers whether a broker has responded to this request.
+    fn note_response<T>(&self, response: Result<T, felix_admin::Error>) -> Result<T, Error> {
+        let response = response.map_err(Error::from);
+        let is_unanswered = response.as_ref().is_err_and(Error::is_unanswered);
+        self.has_lost_cluster.store(is_unanswered, Relaxed);
+        response
+    }
+
+    fn check_is_reachable(&self) -> Result<(), Error> {
+        if self.has_lost_cluster.load(Relaxed) {
+            return Err(Error::Transient(
+                "no broker responds; check that the brokers run".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     /// The offset below which users have deleted the shard's records by now. A backup that lacks those has not failed.
     async fn deleted_below(&self, task: Task<'_>) -> Result<u64, Error> {
         let list = async || self.cluster.admin.shards(&task.entry.name).await;
