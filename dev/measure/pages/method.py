@@ -45,7 +45,7 @@ def other_release_of_wide(measured: Measured) -> str:
     if not measured.wide or not versions or (version := measured.wide.setup.felix.split()[0]) in versions:
         return ""
     return (
-        f"The comparison with many shards was measured with Felix {version} on another machine. "
+        f"The comparison with many shards was measured with Felix {version}. "
         "Do not compare its rates with those of the other workloads."
     )
 

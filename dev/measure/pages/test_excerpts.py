@@ -38,7 +38,7 @@ def test_the_table_says_if_many_shards_were_measured_with_another_release() -> N
         measured = Measured(
             SETUP, lines=[{"tool": {"version": version}}], comparisons=list(many_shards.comparisons(wide)), wide=wide
         )
-        assert ("on another machine" in excerpts.speed_table(measured)) == is_other
+        assert ("Do not compare its rates" in excerpts.speed_table(measured)) == is_other
 
 
 def test_the_developers_page_has_the_table_of_targets() -> None:
