@@ -67,3 +67,23 @@ def test_without_any_broker_the_timeouts_of_the_shards_do_not_add_up(how: signal
         brokers.wait_until_serving()
         store.run(brokers, "backup", "URL")
         assert "3000 records" in store.run(brokers, "restore", "URL", "orders", "--as=copy").replace(",", "")
+
+
+def test_a_restore_names_the_streams_that_no_run_has_copied(tmp_path: Path) -> None:
+    bucket = Bucket()
+    with bucket.served() as store:
+        with running(felix_program("felix-broker"), tmp_path / "lost", 1) as brokers:
+            brokers.create_stream("audit", {"class": "durable"})
+            store.run(brokers, "backup", "URL")
+            for name in STREAMS:
+                brokers.create_stream(name, {"class": "durable", "shards": 8})
+                felix(brokers, "publish", name, "-K", "=", given="".join(f"{key}=beer\n" for key in range(100)))
+            hit_first_broker(brokers, bucket, signal.SIGKILL)
+            store.run(brokers, "backup", "URL", "--timeout=2s", code=3)
+
+        bucket.interfere = lambda _: None
+        with running(felix_program("felix-broker"), tmp_path / "new", 1) as brokers:
+            assert f"stream {STREAMS[-1]} has failed in every run" in store.run(brokers, "restore", "URL", STREAMS[-1], code=1)
+            said = store.run(brokers, "restore", "URL")
+            assert "stream audit restored" in said
+            assert said.count("is left out, because it has failed in every backup") == len(STREAMS), said

@@ -149,6 +149,7 @@ async fn attempt(
     writer.id = previous.writer.clone().unwrap_or(writer.id);
     let time = writer::manifest_time(outcome.time, last);
     let mut manifest = Manifest::new(identity.cluster_id, time, outcome.entries);
+    manifest.uncopied = outcome.uncopied;
     done.time = outcome.time;
     done.streams = outcome.complete;
     done.writer.clone_from(&writer.id);

@@ -2,7 +2,7 @@
 //! clocks, pruning and restores. The runs and the choices are the real ones; the clusters and the clock are fakes.
 //!
 //! Each restore has all that its line of backups was given and that is within its retention, or fails. Each seed is also played with
-//! streams that grow, between the runs and during them.
+//! streams that grow, between the runs and during them, and with outages in which all copies of a run fail.
 //!
 //! Other histories have a group that delays and deletes jobs, also during the runs. Each job's result is in the restored streams, or the
 //! job comes again, or the restore warns. No job that was finished before the run comes again, and a restore that lacks nothing does not warn.
@@ -92,6 +92,21 @@ fn a_restore_has_all_that_its_line_was_given_across_growths() {
     if runs >= DEFAULT_SEEDS {
         assert!(counts.restores_after_a_growth > 0 && counts.restores_before_a_growth > 0);
     }
+}
+
+#[test]
+fn a_restore_names_the_streams_that_outages_have_left_without_a_backup() {
+    let seeds = seeds();
+    let runs = seeds.len() as u64;
+    let mut counts = Counts::default();
+    // Most of these histories meet the case, so a part of the seeds is enough.
+    for seed in seeds.into_iter().step_by(5) {
+        let mut world = World::new(seed, runs == 1, counts);
+        world.clusters.has_outages = true;
+        counts = play(seed, world.play());
+    }
+    println!("{runs} seeds: {counts:?}");
+    assert!(runs < DEFAULT_SEEDS || counts.uncopied_streams > 0);
 }
 
 #[test]

@@ -309,13 +309,12 @@ fn cluster(connection: &Connection, options: Options) -> Result<Cluster, Failure
 async fn history(store: &Store, until: Option<Timestamp>, if_empty: Exit) -> Result<History, Failure> {
     let history = with_progress(store, "manifests", felix_backup::history(store, until)).await?;
     if history.all().is_empty() && history.damaged.is_empty() {
-        return Err(Failure::new(
-            if_empty,
-            format!(
-                "{} has no backup of a stream; check its bucket and prefix",
-                store.location()
-            ),
-        ));
+        let fact = format!("{} has no backup of a stream", store.location());
+        let message = match history.uncopied_summary(BackupSelector::default()) {
+            Some(summary) => format!("{fact}, because {summary}; see the errors of `backup`"),
+            None => format!("{fact}; check its bucket and prefix"),
+        };
+        return Err(Failure::new(if_empty, message));
     }
     Ok(history)
 }

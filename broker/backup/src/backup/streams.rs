@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Error, Store,
-    format::manifest::{Entry, Group, Manifest, Shard},
+    format::manifest::{Entry, Group, Manifest, Shard, UncopiedStream},
     plan::{
         commits, entry, jobs,
         transactions::{self, Markers},
@@ -41,6 +41,7 @@ pub(super) struct Outcome {
     /// The same for the first pass.
     pub(super) began: Timestamp,
     pub(super) entries: Vec<Entry>,
+    pub(super) uncopied: Vec<UncopiedStream>,
     /// The positions that the last pass has taken, by incarnation.
     consumers: BTreeMap<String, Consumers>,
     /// Whether records or streams were deleted before the last pass could copy them.
@@ -164,15 +165,8 @@ impl<S: Source> Streams<'_, S> {
             outcome.is_overtaken |= backups.iter().any(|backup| !exists(&backup.entry));
             backups.retain(|backup| backup.failure.is_none() || exists(&backup.entry));
         }
-        for mut backup in backups {
-            match backup.failure.take() {
-                Some(failure) => drop(outcome.failures.insert(backup.entry.name.clone(), failure)),
-                None => outcome.complete += 1,
-            }
-            let unchanged = find(previous, &backup.entry.incarnation);
-            outcome
-                .entries
-                .extend(backup.finish(is_complete).or_else(|| unchanged.cloned()));
+        for backup in backups {
+            outcome.add(backup, previous, is_complete);
         }
         Ok(outcome)
     }
@@ -307,6 +301,28 @@ impl<S: Source> Streams<'_, S> {
     }
 }
 
+impl Outcome {
+    /// A stream whose shards have all failed keeps its entry among the `previous` ones. `is_complete` says that no stream has failed.
+    fn add(&mut self, mut backup: StreamBackup<'_>, previous: &[Entry], is_complete: bool) {
+        let entry = &backup.entry;
+        match backup.failure.take() {
+            Some(failure) => drop(self.failures.insert(entry.name.clone(), failure)),
+            None => self.complete += 1,
+        }
+        if entry.shards.iter().any(|shard| shard.as_of.is_none()) {
+            self.entries.push(backup.finish(is_complete));
+        } else if let Some(unchanged) = find(previous, &entry.incarnation) {
+            self.entries.push(unchanged.clone());
+        } else {
+            self.uncopied.push(UncopiedStream {
+                name: backup.entry.name,
+                incarnation: backup.entry.incarnation,
+                created_at: backup.entry.created_at,
+            });
+        }
+    }
+}
+
 impl<'a> StreamBackup<'a> {
     /// Returns the value of a success, and remembers the first error.
     fn note<T>(&mut self, result: Result<T, Error>) -> Option<T> {
@@ -359,12 +375,9 @@ impl<'a> StreamBackup<'a> {
         })
     }
 
-    /// `None` if all shards have failed. `is_complete` says that no stream of the run has failed.
-    fn finish(self, is_complete: bool) -> Option<Entry> {
+    /// `is_complete` says that no stream of the run has failed.
+    fn finish(self, is_complete: bool) -> Entry {
         let mut entry = self.entry;
-        if entry.shards.iter().all(|shard| shard.as_of.is_some()) {
-            return None;
-        }
         // Where a consumer has no position, it repeats all records rather than skip one.
         let positions = |known: BTreeMap<usize, u64>| {
             let shards = entry.shards.iter().enumerate();
@@ -402,7 +415,7 @@ impl<'a> StreamBackup<'a> {
             entry.group_names.clone_from(&previous.group_names);
         }
         entry::hold_back_positions(&mut entry, self.previous, is_complete);
-        Some(entry)
+        entry
     }
 }
 

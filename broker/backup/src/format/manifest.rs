@@ -35,6 +35,17 @@ pub(crate) struct Manifest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) writer: Option<Writer>,
     pub(crate) streams: Vec<Entry>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) uncopied: Vec<UncopiedStream>,
+}
+
+/// A stream without an [`Entry`], because all its shards have failed in all runs so far.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UncopiedStream {
+    pub(crate) name: String,
+    pub(crate) incarnation: String,
+    pub(crate) created_at: Timestamp,
 }
 
 /// The cluster that has written a manifest, and what its next run has to know.
@@ -343,6 +354,7 @@ impl Manifest {
             time,
             writer: None,
             streams,
+            uncopied: Vec::new(),
         }
     }
 

@@ -75,6 +75,8 @@ pub(super) struct FakeStream {
     pub(super) given: BTreeSet<Record>,
     /// The time of each of its backups, and its retention then.
     pub(super) backups: Vec<(Timestamp, u64)>,
+    /// Whether a run has tried to copy it.
+    pub(super) has_had_run: bool,
 }
 
 impl FakeStream {
@@ -123,6 +125,8 @@ pub(super) struct Clusters {
     /// Set if a group does the work, and not a named subscription.
     pub(super) queue: Option<RefCell<Queue>>,
     pub(super) has_growths: bool,
+    /// Whether all brokers may go away during a run.
+    pub(super) has_outages: bool,
     /// The true time at which each manifest was written, also if it has been pruned.
     pub(super) written: RefCell<BTreeMap<String, Timestamp>>,
 }
@@ -137,6 +141,7 @@ impl Clusters {
             work: RefCell::default(),
             queue: None,
             has_growths: false,
+            has_outages: false,
             written: RefCell::default(),
         }
     }
@@ -250,6 +255,8 @@ pub(super) struct Run<'a> {
     pub(super) local_error: SignedDuration,
     /// The same for the brokers.
     pub(super) broker_error: SignedDuration,
+    /// Whether all copies fail.
+    pub(super) has_outage: bool,
 }
 
 impl Run<'_> {
@@ -340,7 +347,9 @@ impl Source for Run<'_> {
     }
 
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
-        if self.clusters.queue.is_some() {
+        if self.has_outage {
+            return Err(unavailable(task.number));
+        } else if self.clusters.queue.is_some() {
             self.clusters.work(self.cluster);
         }
         let index = self.clusters.index_of(&task.entry.incarnation);

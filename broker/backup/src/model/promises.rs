@@ -171,6 +171,30 @@ impl World {
             for name in NAMES.iter().filter(|name| !tried.contains(name)) {
                 self.check_left_out(name, into);
             }
+            self.check_uncopied(choice, into);
+        }
+    }
+
+    /// A stream that has failed in all its runs is named, unless the cluster has it or a later stream of its name is taken.
+    fn check_uncopied(&mut self, choice: &Choice<'_>, into: Option<usize>) {
+        let streams = self.clusters.streams.borrow();
+        for stream in streams
+            .iter()
+            .filter(|stream| stream.has_had_run && !stream.is_deleted)
+        {
+            let taken = choice.restores.iter().chain(&choice.present);
+            let mut taken = taken.map(|backups| &streams[self.clusters.index_of(backups.incarnation())]);
+            let has_successor =
+                taken.any(|other| other.name == stream.name && other.created > stream.created);
+            let is_meant =
+                |note: &String| note.contains(&stream.incarnation[..8]) && note.contains("has failed");
+            let is_named = choice.notes.iter().any(is_meant);
+            assert_eq!(
+                is_named,
+                stream.backups.is_empty() && !has_successor && into != Some(stream.cluster),
+                "a restore names the streams that have no backup: {stream:?}"
+            );
+            self.counts.uncopied_streams += usize::from(is_named);
         }
     }
 

@@ -36,6 +36,8 @@ pub(super) struct Counts {
     pub(super) incomplete_streams: usize,
     pub(super) restores_after_a_growth: usize,
     pub(super) restores_before_a_growth: usize,
+    /// Streams that a restore has named, because no run could copy them.
+    pub(super) uncopied_streams: usize,
     pub(super) forks: usize,
     pub(super) pruned_manifests: usize,
     pub(super) warnings_of_other_writers: usize,
@@ -326,6 +328,7 @@ impl World {
             cluster,
             local_error: SignedDuration::ZERO,
             broker_error: SignedDuration::ZERO,
+            has_outage: self.clusters.has_outages && self.clusters.one_in(2),
         };
         if self.clusters.queue.is_none() && self.clusters.one_in(6) {
             run.local_error = error;
@@ -367,6 +370,9 @@ impl World {
                 stream.backups.push((now, stream.retention_seconds));
             }
             stream.logs.iter_mut().for_each(|log| log.is_down = false);
+        }
+        for index in NAMES.iter().filter_map(|name| self.clusters.find(cluster, name)) {
+            self.clusters.streams.borrow_mut()[index].has_had_run = true;
         }
         self.counts.pruned_manifests += pruned.len();
         let shared = done

@@ -55,6 +55,25 @@ impl History {
         selector: BackupSelector<'_>,
         present: &BTreeMap<String, String>,
     ) -> Result<Choice<'_>, Refusal<'_>> {
+        match self.choose_among_backups(selector, present) {
+            Ok(mut choice) => {
+                let notes = self.notes_on_uncopied(selector, &choice, present);
+                choice.notes.extend(notes);
+                Ok(choice)
+            }
+            Err(Refusal::Missing(message)) => Err(Refusal::Missing(match self.uncopied_summary(selector) {
+                Some(summary) => format!("{summary}, and {message}"),
+                None => message,
+            })),
+            Err(several @ Refusal::Several(_)) => Err(several),
+        }
+    }
+
+    fn choose_among_backups(
+        &self,
+        selector: BackupSelector<'_>,
+        present: &BTreeMap<String, String>,
+    ) -> Result<Choice<'_>, Refusal<'_>> {
         let writer = selector
             .writer
             .map(|beginning| self.writer(beginning))

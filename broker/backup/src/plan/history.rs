@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Error,
     format::{
-        manifest::{self, Entry, Manifest, Shard},
+        manifest::{self, Entry, Manifest, Shard, UncopiedStream},
         origin,
     },
 };
@@ -27,6 +27,8 @@ use crate::{
 pub struct History {
     pub(crate) until: Option<Timestamp>,
     by_incarnation: BTreeMap<String, Backups>,
+    /// By writer and incarnation, the streams that it had at the time of the restore and could not copy. A later run may have.
+    pub(super) uncopied: BTreeMap<String, BTreeMap<String, UncopiedStream>>,
     /// What is wrong with the manifests that were left out.
     pub damaged: Vec<String>,
 }
@@ -74,6 +76,7 @@ impl History {
         Self {
             until,
             by_incarnation: BTreeMap::new(),
+            uncopied: BTreeMap::new(),
             damaged: Vec::new(),
         }
     }
@@ -90,9 +93,16 @@ impl History {
             let known = self.by_incarnation.get(&entry.incarnation);
             known.is_some_and(|known| known.is_ahead_of(entry))
         });
+        let uncopied = self.uncopied.entry(writer.clone()).or_default();
         if !is_outdated && is_past(manifest.clock()) {
+            uncopied.clear();
             for backups in self.by_incarnation.values_mut() {
                 backups.is_deleted |= backups.writer == writer;
+            }
+        }
+        for stream in manifest.uncopied {
+            if is_past(stream.created_at) {
+                uncopied.insert(stream.incarnation.clone(), stream);
             }
         }
         for mut entry in manifest.streams {

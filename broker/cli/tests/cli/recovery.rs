@@ -142,3 +142,15 @@ async fn a_stored_manifest_that_knows_of_foreign_lines_is_restored() {
     broker.felix(&line).ends(0).await;
     assert_eq!(values(&broker, "sample").await, "stray ");
 }
+
+#[tokio::test]
+async fn a_stored_manifest_names_the_stream_that_no_run_has_copied() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-uncopied");
+    let broker = Broker::start().await;
+    let restore = format!("restore file://{}", sample.canonicalize().unwrap().display());
+    let refused = broker.felix(&format!("{restore} orders")).ends(1).await;
+    refused.noted("stream orders has failed in every run");
+    let restored = broker.felix(&format!("{restore} --exclusive")).ends(0).await;
+    restored.noted("is left out, because it has failed in every backup");
+    assert_eq!(values(&broker, "sample").await, "copied ");
+}
