@@ -77,6 +77,8 @@ pub(super) struct FakeStream {
     pub(super) backups: Vec<(Timestamp, u64)>,
     /// Whether a run has tried to copy it.
     pub(super) has_had_run: bool,
+    /// Whether all copies have failed in its last run.
+    pub(super) has_had_outage: bool,
 }
 
 impl FakeStream {

@@ -139,6 +139,15 @@ impl World {
                 "the restore of {} lacks {missing:?}",
                 origin.name
             );
+            let is_stale = origin.has_had_outage && until.is_none();
+            assert!(
+                !is_stale
+                    || upload
+                        .notes
+                        .iter()
+                        .any(|note| note.contains("has failed in later backups")),
+                "a restore says that a stream is older than the last run"
+            );
             let has_deleted = !records.is_disjoint(&origin.deleted_in_backup);
             assert!(
                 until.is_some() || !has_deleted,

@@ -372,7 +372,9 @@ impl World {
             stream.logs.iter_mut().for_each(|log| log.is_down = false);
         }
         for index in NAMES.iter().filter_map(|name| self.clusters.find(cluster, name)) {
-            self.clusters.streams.borrow_mut()[index].has_had_run = true;
+            let stream = &mut self.clusters.streams.borrow_mut()[index];
+            stream.has_had_run = true;
+            stream.has_had_outage = run.has_outage;
         }
         self.counts.pruned_manifests += pruned.len();
         let shared = done

@@ -51,6 +51,8 @@ pub struct Backups {
     /// only one backup, it is the earliest possible time.
     pub(super) steady_time: Timestamp,
     pub(super) newest: Entry,
+    /// Whether all shards have failed in a run after the newest backup. That run has repeated its entry.
+    pub(super) has_failed_since: bool,
     /// The first backup that has a copy of each shard.
     pub(super) first_whole: Option<Entry>,
     /// The last backup up to the time of the restore.
@@ -126,6 +128,7 @@ impl History {
                 oldest_time: entry.time,
                 steady_time: Timestamp::MIN,
                 newest: entry.clone(),
+                has_failed_since: false,
                 first_whole: None,
                 before: None,
                 after: None,
@@ -137,6 +140,10 @@ impl History {
                 job_lists: BTreeSet::new(),
             });
             backups.is_deleted = entry.deleted && is_past(entry.time);
+            if !backups.is_ahead_of(&entry) {
+                let writer = manifest.writer.as_ref();
+                backups.has_failed_since = writer.is_some_and(|writer| writer.clock != entry.time);
+            }
             backups.add(entry, until);
         }
     }

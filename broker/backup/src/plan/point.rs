@@ -83,6 +83,12 @@ impl History {
                 ));
             }
         }
+        let time = backups.newest.time;
+        if backups.has_failed_since && self.until.is_none_or(|until| time < until) {
+            point.notes.push(format!(
+                "it has only its records up to {time}, because it has failed in later backups"
+            ));
+        }
         point.notes.extend(note_on_unread_consumers(&point.entry));
         point.notes.extend(work::warnings(&point.entry));
         let recorded = point.entry.transactions.as_ref();
