@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from brokers import Brokers, running
+from brokers import Brokers, running, wait_for
 from clients import felix, felix_program, tail
-from mock_bucket import Bucket, Request
+from mock_bucket import Bucket, Request, Response, error
+from stores import ended
 
 pytestmark = pytest.mark.long
 
@@ -87,3 +88,31 @@ def test_a_restore_names_the_streams_that_no_run_has_copied(tmp_path: Path) -> N
             said = store.run(brokers, "restore", "URL")
             assert "stream audit restored" in said
             assert said.count("is left out, because it has failed in every backup") == len(STREAMS), said
+
+
+def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Path) -> None:
+    bucket = Bucket()
+    with running(felix_program("felix-broker"), tmp_path, 1) as brokers, bucket.served() as store:
+        brokers.create_stream("orders", {"class": "durable", "retention": {"bytes": 16 << 20}})
+        felix(brokers, "publish", "orders", "beer")
+        store.run(brokers, "backup", "URL")
+
+        def is_outrun() -> bool:
+            felix(brokers, "publish", "orders", given=f"{'x' * 100_000}\n" * 100)
+            return bool(brokers.shards("orders")[0]["firstOffset"] > 1)
+
+        def kill(request: Request) -> Response | None:
+            if request.method != "PUT" or not request.path.endswith(".batches"):
+                return None
+            run.kill()
+            return error(503, "SlowDown")
+
+        wait_for("retention", is_outrun)
+        bucket.interfere = kill
+        run = store.start(brokers, "backup", "URL")
+        ended(run, -signal.SIGKILL)
+        assert any(name.endswith(".gap") for name in bucket.objects)
+
+        bucket.interfere = lambda _: None
+        assert "retention has removed the offsets" in store.run(brokers, "backup", "URL", code=1)
+        store.run(brokers, "backup", "URL")

@@ -98,7 +98,14 @@ pub(crate) async fn run(
         };
         let mut served = streams.iter().filter(|stream| stream.waiting_shards.is_empty());
         if served.any(|stream| failed.get(&stream.name).is_some_and(Error::may_pass)) {
-            failed = attempt(source, store, options, &mut done).await?;
+            match attempt(source, store, options, &mut done).await {
+                Ok(still_failed) => failed = still_failed,
+                // Only this run can report the gaps and losses that the earlier attempts have found.
+                Err(error) => {
+                    done.failures.push(("a further attempt".to_owned(), error));
+                    break;
+                }
+            }
             // Each attempt writes a manifest, so the pauses grow.
             pause = pauses.next().unwrap_or(pause);
         }
@@ -150,8 +157,6 @@ async fn attempt(
     let time = writer::manifest_time(outcome.time, last);
     let mut manifest = Manifest::new(identity.cluster_id, time, outcome.entries);
     manifest.uncopied = outcome.uncopied;
-    done.time = outcome.time;
-    done.streams = outcome.complete;
     done.writer.clone_from(&writer.id);
     for warning in warnings(&manifest, &writer, outcome.began, clock_offset) {
         done.warn(warning);
@@ -170,6 +175,8 @@ async fn attempt(
     }
     job_lists::write(store, &mut manifest, last, &previous.intact_lists).await?;
     let name = store.put_manifest(&manifest).await?;
+    done.time = outcome.time;
+    done.streams = outcome.complete;
     for (name, gap) in outcome.gaps {
         done.failures.push((format!("stream {name}"), gap));
     }
@@ -185,7 +192,10 @@ async fn attempt(
             return Ok(outcome.failures);
         }
     }
-    previous.mark(store, &name).await?;
+    if let Err(error) = previous.mark(store, &name).await {
+        done.failures
+            .push(("marking the backup as the latest".to_owned(), error));
+    }
     Ok(outcome.failures)
 }
 

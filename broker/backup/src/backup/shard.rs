@@ -15,7 +15,7 @@ use crate::{
         manifest::{BatchId, Entry, Shard},
         object::{Filling, Object},
     },
-    plan::{coverage, listing, offsets::jump_in, work},
+    plan::{coverage, gaps, listing, offsets::jump_in, work},
 };
 
 /// An object ends with the batch that makes it this large.
@@ -72,6 +72,8 @@ impl ShardCopy<'_> {
             copied.shard.last_batch = previous.last_batch;
         }
         let objects = self.stored(&folder, previous).await?;
+        copied.missed =
+            previous.and_then(|previous| gaps::left_unreported(&objects, previous.end..shard.first));
         let wanted = previous.map_or(shard.first, |previous| previous.end.min(shard.first))..shard.end;
         let reads = Reads {
             folder: &folder,

@@ -9,7 +9,7 @@ use felix_wire::Nanos;
 use jiff::Timestamp;
 
 use super::offsets;
-use crate::format::manifest::Entry;
+use crate::format::{manifest::Entry, object::Object};
 
 /// The gaps of one shard. It takes the shard's batches and gaps in the order of their offsets.
 #[derive(Debug, Default)]
@@ -34,6 +34,16 @@ struct Gap {
 /// Whether a gap in the store stands for records, and not for an offset jump.
 pub(crate) const fn had_records(gap: &Range<u64>) -> bool {
     !offsets::is_jump(gap.start, gap.end)
+}
+
+/// The first gap among the `objects` that begins in `removed`: the offsets between the end of a shard's last backup and its present
+/// first offset. A run that has stored it was interrupted before it could report that.
+pub(crate) fn left_unreported(objects: &[Object], removed: Range<u64>) -> Option<Range<u64>> {
+    let mut gaps = objects
+        .iter()
+        .filter(|object| object.is_gap && had_records(&object.offsets));
+    let gap = gaps.find(|gap| removed.contains(&gap.offsets.start))?;
+    Some(gap.offsets.clone())
 }
 
 /// The words for a span of time whose beginning may be unknown.
@@ -150,6 +160,15 @@ mod tests {
         ];
         for (note, expected) in gaps.notes(0, Timestamp::from_second(9).unwrap()).zip(expected) {
             assert!(note.replace("1970-01-01T00:00:", "").contains(expected), "{note}");
+        }
+    }
+
+    #[test]
+    fn only_a_gap_of_removed_records_after_the_last_backup_is_unreported() {
+        let jump = 30..1_000_000_000_000_000;
+        for (gap, is_unreported) in [(30..200, true), (10..20, false), (200..210, false), (jump, false)] {
+            let found = left_unreported(&[Object::gap(gap.clone())], 30..200);
+            assert_eq!(found, is_unreported.then_some(gap));
         }
     }
 }
