@@ -1,5 +1,6 @@
 """The broker that `felix` talks to ends or hangs in the middle of a run or a restore, with and without others that serve."""
 
+import shutil
 import signal
 import threading
 from pathlib import Path
@@ -116,3 +117,24 @@ def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Pat
         bucket.interfere = lambda _: None
         assert "retention has removed the offsets" in store.run(brokers, "backup", "URL", code=1)
         store.run(brokers, "backup", "URL")
+
+
+def test_a_broker_that_comes_back_empty_during_a_run_has_deleted_nothing(tmp_path: Path) -> None:
+    bucket = Bucket()
+    with running(felix_program("felix-broker"), tmp_path, 1) as brokers, bucket.served() as store:
+        brokers.create_stream("orders", {"class": "durable"})
+        felix(brokers, "publish", "orders", "beer")
+        store.run(brokers, "backup", "URL")
+        felix(brokers, "publish", "orders", "wine")
+
+        def replace(request: Request) -> None:
+            if "/streams/" in request.path:
+                bucket.interfere = lambda _: None
+                brokers.kill(1)
+                shutil.rmtree(tmp_path / "1")
+                brokers.start(1)
+                brokers.wait_until_serving()
+
+        bucket.interfere = replace
+        assert "another cluster has taken the place" in store.run(brokers, "backup", "URL", code=1)
+        assert "1 record," in store.run(brokers, "restore", "URL", "--exclusive")

@@ -11,7 +11,10 @@ pub(crate) mod source;
 mod streams;
 mod transactions;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use felix_client::{Builder, Client};
@@ -21,11 +24,11 @@ use tokio::time::{Instant, sleep};
 use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
-    format::manifest::{Manifest, Writer},
+    format::manifest::{Entry, Manifest, Writer},
     job_lists,
     plan::{
         work,
-        writer::{self, DueMaintenance, ManifestAges},
+        writer::{self, DueMaintenance, Identity, ManifestAges},
     },
 };
 use previous::PreviousBackup;
@@ -151,6 +154,9 @@ async fn attempt(
         markers: source.markers().await?,
     };
     let outcome = streams.back_up().await?;
+    if let Some(last) = last {
+        check_deletions(source, &identity, last, &outcome.entries).await?;
+    }
     let mut writer = writer::next(&identity, last, previous.others.clone(), outcome.time, due);
     // The last manifest has no writer's id if release 0.4.0 wrote it, so the id comes from an earlier one.
     writer.id = previous.writer.clone().unwrap_or(writer.id);
@@ -197,6 +203,27 @@ async fn attempt(
             .push(("marking the backup as the latest".to_owned(), error));
     }
     Ok(outcome.failures)
+}
+
+/// A manifest that lacks a stream records its deletion. So if one has vanished during the run, the brokers must still be those that
+/// have written the `last` manifest, and not new ones on empty volumes.
+async fn check_deletions(
+    source: &impl Source,
+    identity: &Identity,
+    last: &Manifest,
+    entries: &[Entry],
+) -> Result<(), Error> {
+    let kept = BTreeSet::from_iter(entries.iter().map(|entry| &entry.incarnation));
+    let mut backed_up = last.streams.iter().map(|entry| &entry.incarnation);
+    let has_vanished =
+        backed_up.any(|former| identity.incarnations.contains(former) && !kept.contains(former));
+    if has_vanished && !source.identity().await?.has_written(last) {
+        return Err(Error::Permanent(
+            "another cluster has taken the place of the brokers during the run, and lacks their streams; check their volumes, or restore the streams"
+                .to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 async fn clock_offset(source: &impl Source) -> Result<SignedDuration, Error> {
