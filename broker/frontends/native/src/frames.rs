@@ -53,7 +53,8 @@ impl FrameReader {
             if !matches!(head.kind, FrameKind::Optional(_)) {
                 return Ok(head);
             }
-            self.skip(head.length as usize).await?;
+            // Boxed, so that the tasks that wait for a head stay small.
+            Box::pin(self.skip(head.length as usize)).await?;
         }
     }
 
@@ -99,6 +100,11 @@ impl FrameReader {
     /// stops in the middle of a frame holds no buffer.
     pub(crate) async fn small_control(&mut self, limit: usize) -> Result<Frame, FrameError> {
         let head = self.head().await?;
+        // Boxed, because each idle subscription waits for the head.
+        Box::pin(self.known_fields(head, limit)).await
+    }
+
+    async fn known_fields(&mut self, head: FrameHead, limit: usize) -> Result<Frame, FrameError> {
         let bytes = head.length as usize;
         if bytes > limit {
             return Err(DecodeError::FrameTooLarge { bytes, limit }.into());

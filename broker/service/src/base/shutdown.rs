@@ -48,8 +48,9 @@ impl Stopping {
     pub fn reached(&self, phase: Phase) -> impl Future<Output = ()> + use<> {
         let mut phases = self.phase.subscribe();
         async move {
+            // Each idle subscription holds this future, and that of `wait_for` is larger.
             // The sender lives as long as the broker; without one nobody waits for a phase any more.
-            phases.wait_for(|now| *now >= phase).await.ok();
+            while *phases.borrow_and_update() < phase && phases.changed().await.is_ok() {}
         }
     }
 }
