@@ -74,7 +74,8 @@ struct State {
     reviewed: Option<u64>,
     /// A connection counts for the first identity that it shows, so it cannot evade the limit by renewing its token.
     identity_permit: Option<IdentityPermit>,
-    open: HashMap<u64, Open>,
+    /// Boxed, because the table is half empty if the number of shards is a power of two.
+    open: HashMap<u64, Box<Open>>,
     next_id: u64,
     /// See [`Session::delay_growth`].
     fixed_streams: VecDeque<Weak<Stream>>,
@@ -306,7 +307,7 @@ impl Session {
         state.next_id += 1;
         state.open.insert(
             id,
-            Open {
+            Box::new(Open {
                 stream: stream.clone(),
                 group: None,
                 action,
@@ -315,7 +316,7 @@ impl Session {
                 detail: None,
                 shard: ShardId(0),
                 known_shards: 0,
-            },
+            }),
         );
         Ok(Grant {
             session: Arc::clone(self),
