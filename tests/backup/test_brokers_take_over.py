@@ -1,5 +1,6 @@
 """The broker that `felix` talks to ends or hangs in the middle of a run or a restore, with and without others that serve."""
 
+import re
 import shutil
 import signal
 import threading
@@ -7,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from brokers import Brokers, running, wait_for
+from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import felix, felix_program, tail
 from mock_bucket import Bucket, Request, Response, error
 from stores import ended
@@ -86,9 +87,13 @@ def test_a_restore_names_the_streams_that_no_run_has_copied(tmp_path: Path) -> N
         bucket.interfere = lambda _: None
         with running(felix_program("felix-broker"), tmp_path / "new", 1) as brokers:
             assert f"stream {STREAMS[-1]} has failed in every run" in store.run(brokers, "restore", "URL", STREAMS[-1], code=1)
-            said = store.run(brokers, "restore", "URL")
-            assert "stream audit restored" in said
-            assert said.count("is left out, because it has failed in every backup") == len(STREAMS), said
+            for command in (["restore"], ["backup", "verify"], ["backup", "list"]):
+                said = store.run(brokers, *command, "URL")
+                named = re.findall(r"stream (\S+) \((\w+)\) has failed in every run", said)
+                assert [name for name, _ in named] == STREAMS, said
+            name, incarnation = named[0]
+            store.run(brokers, "backup", "forget", "URL", name, incarnation)
+            assert name not in store.run(brokers, "backup", "list", "URL")
 
 
 def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Path) -> None:
@@ -126,15 +131,20 @@ def test_a_broker_that_comes_back_empty_during_a_run_has_deleted_nothing(tmp_pat
         felix(brokers, "publish", "orders", "beer")
         store.run(brokers, "backup", "URL")
         felix(brokers, "publish", "orders", "wine")
+        is_copying, is_replaced = threading.Event(), threading.Event()
 
-        def replace(request: Request) -> None:
+        def hold(request: Request) -> None:
             if "/streams/" in request.path:
-                bucket.interfere = lambda _: None
-                brokers.kill(1)
-                shutil.rmtree(tmp_path / "1")
-                brokers.start(1)
-                brokers.wait_until_serving()
+                is_copying.set()
+                is_replaced.wait(DEADLINE_SECONDS)
 
-        bucket.interfere = replace
-        assert "another cluster has taken the place" in store.run(brokers, "backup", "URL", code=1)
+        bucket.interfere = hold
+        run = store.start(brokers, "backup", "URL")
+        assert is_copying.wait(DEADLINE_SECONDS)
+        brokers.kill(1)
+        shutil.rmtree(tmp_path / "1")
+        brokers.start(1)
+        brokers.wait_until_serving()
+        is_replaced.set()
+        assert "another cluster has taken the place" in ended(run, 1)
         assert "1 record," in store.run(brokers, "restore", "URL", "--exclusive")

@@ -19,11 +19,12 @@ mod store;
 pub use backup::{BackedUp, BackupOptions, back_up, for_backups};
 pub use cluster::Cluster;
 pub use error::Error;
-pub use forget::forget;
+pub use forget::{forget, forget_uncopied};
 pub use plan::{
     choice::{BackupSelector, Choice, Refusal},
     existing::{Difference, EarlierRestore, RestoreEvidence},
     history::{Backups, History},
+    uncopied::Uncopied,
 };
 pub use read::{Verified, history, verify};
 pub use restore::{RestoreOptions, Restored, difference, earlier_notes, is_restored, restore};

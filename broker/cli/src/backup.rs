@@ -183,6 +183,7 @@ async fn list(store: &Store, options: Options) -> Result<(), Failure> {
     if !options.json {
         output::write(table::render(&HEADINGS, rows.into_iter())).await?;
     }
+    warn(&history.notes_on_uncopied());
     conclude(damaged_manifests(&history))
 }
 
@@ -208,7 +209,7 @@ async fn verify(store: &Store, is_recovery: bool, options: Options) -> Result<Ve
                 .context(&format!("{} damaged or missing", counted(damaged, "object")))
         }));
     }
-    let mut warnings = Vec::new();
+    let mut warnings = history.notes_on_uncopied();
     let selector = BackupSelector {
         is_recovery,
         ..BackupSelector::default()
@@ -226,25 +227,31 @@ async fn verify(store: &Store, is_recovery: bool, options: Options) -> Result<Ve
 
 async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Options) -> Result<(), Failure> {
     let history = history(store, None, Exit::Final).await?;
-    let backups = history.find(name, incarnation).ok_or_else(|| {
-        Failure::permanent(format!(
-            "there is no backup of a stream {name} with this incarnation; `backup list` shows what can be restored"
-        ))
-    })?;
-    if let Some(dependent) = history.dependents(backups).last() {
+    let incarnation = if let Some(backups) = history.find(name, incarnation) {
+        if let Some(dependent) = history.dependents(backups).last() {
+            return Err(Failure::permanent(format!(
+                "only this backup has the records that {} was restored with; restore that stream anew and back it up, and then forget its old backups first",
+                describe(dependent)
+            )));
+        }
+        if let Some(dependent) = history.uncopied_dependent(backups) {
+            return Err(Failure::permanent(format!(
+                "only this backup has the records that stream {dependent} was restored with; back that stream up first"
+            )));
+        }
+        felix_backup::forget(store, backups).await?;
+        backups.incarnation()
+    } else if let Some(uncopied) = history.find_uncopied(name, incarnation) {
+        felix_backup::forget_uncopied(store, uncopied).await?;
+        uncopied.incarnation()
+    } else {
         return Err(Failure::permanent(format!(
-            "only this backup has the records that {} was restored with; restore that stream anew and back it up, and then forget its old backups first",
-            describe(dependent)
+            "there is no backup of a stream {name} with this incarnation; `backup list` shows what can be restored"
         )));
-    }
-    felix_backup::forget(store, backups).await?;
-    let json = json!({ "name": name, "incarnation": backups.incarnation(), "deleted": true });
-    output::result(
-        &format!("the backups of {} are deleted", describe(backups)),
-        &json,
-        options.json,
-    )
-    .await
+    };
+    let text = format!("the backups of stream {name} ({incarnation:.8}) are deleted");
+    let json = json!({ "name": name, "incarnation": incarnation, "deleted": true });
+    output::result(&text, &json, options.json).await
 }
 
 /// Lists the backups among which the user has to choose, in one line, and names the flags for that.

@@ -70,6 +70,8 @@ struct StreamBackup<'a> {
     entry: Entry,
     /// It has as many shards as the stream has now.
     previous: Option<&'a Entry>,
+    /// The number of the stream's shards. The entry has none if their offsets could not be read.
+    shards: usize,
     /// `None` if they could not be read.
     consumers: Option<Consumers>,
     /// The shards that can be copied.
@@ -241,6 +243,7 @@ impl<S: Source> Streams<'_, S> {
                 ..Entry::default()
             },
             previous,
+            shards: shard_count(stream),
             consumers: None,
             available: Vec::new(),
             failure: None,
@@ -318,6 +321,7 @@ impl Outcome {
                 name: backup.entry.name,
                 incarnation: backup.entry.incarnation,
                 created_at: backup.entry.created_at,
+                shards: backup.shards,
             });
         }
     }

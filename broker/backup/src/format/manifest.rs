@@ -46,6 +46,8 @@ pub(crate) struct UncopiedStream {
     pub(crate) name: String,
     pub(crate) incarnation: String,
     pub(crate) created_at: Timestamp,
+    /// The number of its shards. Their folders may have objects of unfinished copies.
+    pub(crate) shards: usize,
 }
 
 /// The cluster that has written a manifest, and what its next run has to know.

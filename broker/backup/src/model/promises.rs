@@ -184,17 +184,21 @@ impl World {
         }
     }
 
-    /// A stream that has failed in all its runs is named, unless the cluster has it or a later stream of its name is taken.
+    /// A stream that has failed in all its runs is named, unless the cluster has it, or the restore takes a stream of its name that was
+    /// created after those runs.
     fn check_uncopied(&mut self, choice: &Choice<'_>, into: Option<usize>) {
+        if self.has_wrong_times {
+            return;
+        }
         let streams = self.clusters.streams.borrow();
         for stream in streams
             .iter()
             .filter(|stream| stream.has_had_run && !stream.is_deleted)
         {
+            let last_run = self.sites[stream.cluster].last_run;
             let taken = choice.restores.iter().chain(&choice.present);
             let mut taken = taken.map(|backups| &streams[self.clusters.index_of(backups.incarnation())]);
-            let has_successor =
-                taken.any(|other| other.name == stream.name && other.created > stream.created);
+            let has_successor = taken.any(|other| other.name == stream.name && other.created > last_run);
             let is_meant =
                 |note: &String| note.contains(&stream.incarnation[..8]) && note.contains("has failed");
             let is_named = choice.notes.iter().any(is_meant);

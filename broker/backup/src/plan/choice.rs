@@ -57,7 +57,7 @@ impl History {
     ) -> Result<Choice<'_>, Refusal<'_>> {
         match self.choose_among_backups(selector, present) {
             Ok(mut choice) => {
-                let notes = self.notes_on_uncopied(selector, &choice, present);
+                let notes = self.notes_on_uncopied_beside(&choice, selector, present);
                 choice.notes.extend(notes);
                 Ok(choice)
             }

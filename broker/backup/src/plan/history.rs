@@ -13,11 +13,12 @@ use super::{
     entry::{carry_over, mark_unpacked},
     losses::LostSpan,
     offsets,
+    uncopied::Uncopied,
 };
 use crate::{
     Error,
     format::{
-        manifest::{self, Entry, Manifest, Shard, UncopiedStream},
+        manifest::{self, Entry, Manifest, Shard},
         origin,
     },
 };
@@ -28,7 +29,7 @@ pub struct History {
     pub(crate) until: Option<Timestamp>,
     by_incarnation: BTreeMap<String, Backups>,
     /// By writer and incarnation, the streams that it had at the time of the restore and could not copy. A later run may have.
-    pub(super) uncopied: BTreeMap<String, BTreeMap<String, UncopiedStream>>,
+    pub(super) uncopied: BTreeMap<String, BTreeMap<String, Uncopied>>,
     /// What is wrong with the manifests that were left out.
     pub damaged: Vec<String>,
 }
@@ -96,16 +97,31 @@ impl History {
             known.is_some_and(|known| known.is_ahead_of(entry))
         });
         let uncopied = self.uncopied.entry(writer.clone()).or_default();
-        if !is_outdated && is_past(manifest.clock()) {
+        let clock = manifest.clock();
+        if !is_outdated && is_past(clock) {
             uncopied.clear();
             for backups in self.by_incarnation.values_mut() {
                 backups.is_deleted |= backups.writer == writer;
             }
         }
-        for stream in manifest.uncopied {
-            if is_past(stream.created_at) {
-                uncopied.insert(stream.incarnation.clone(), stream);
+        for stream in manifest
+            .uncopied
+            .into_iter()
+            .filter(|stream| is_past(stream.created_at))
+        {
+            let found = Uncopied {
+                stream,
+                failed_at: clock,
+            };
+            // The backup of its origin is the only one that it has.
+            for origin in self
+                .by_incarnation
+                .values_mut()
+                .filter(|backups| found.continues(backups))
+            {
+                origin.is_deleted = false;
             }
+            uncopied.insert(found.stream.incarnation.clone(), found);
         }
         for mut entry in manifest.streams {
             if manifest.writer.is_none() {

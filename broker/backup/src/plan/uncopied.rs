@@ -1,72 +1,130 @@
-//! Decides what a restore says about streams that no run has copied. They have no backup among which it could choose.
+//! Decides what the commands say about streams that no run has copied. They have no backup among which a restore could choose.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, vec};
+
+use jiff::Timestamp;
 
 use super::{
     choice::{BackupSelector, Choice},
-    history::History,
+    history::{Backups, History},
 };
-use crate::format::manifest::UncopiedStream;
+use crate::format::{manifest::UncopiedStream, origin};
+
+/// A stream that has failed in every run.
+#[derive(Debug)]
+pub struct Uncopied {
+    pub(crate) stream: UncopiedStream,
+    /// The time of the last such run.
+    pub(super) failed_at: Timestamp,
+}
+
+impl Uncopied {
+    /// Tells it from other streams of its name.
+    pub fn incarnation(&self) -> &str {
+        &self.stream.incarnation
+    }
+
+    /// Whether it was restored under the same name from the newest of these `backups`.
+    pub(super) fn continues(&self, backups: &Backups) -> bool {
+        backups.name() == self.stream.name && origin::continues(self.incarnation(), &backups.newest)
+    }
+
+    /// `None` if one of the `others` has its name, and was created after its last run.
+    fn note(&self, others: &[&Backups]) -> Option<String> {
+        let UncopiedStream {
+            name,
+            incarnation,
+            created_at,
+            ..
+        } = &self.stream;
+        let is_successor =
+            |other: &&Backups| other.name() == name && other.newest.created_at > self.failed_at;
+        if others.iter().any(is_successor) {
+            return None;
+        }
+        let (event, result) = if others.iter().any(|other| self.continues(other)) {
+            ("restored", "only the records that it was restored with")
+        } else {
+            ("created", "no backup of it")
+        };
+        Some(format!(
+            "stream {name} ({incarnation:.8}) has failed in every run since it was {event} at {created_at}, so the store has {result}"
+        ))
+    }
+}
 
 impl History {
-    /// A note for each such stream, unless the cluster has it, or the restore has a later stream of its name.
-    pub(super) fn notes_on_uncopied(
+    /// A note for each stream that no run has copied.
+    pub fn notes_on_uncopied(&self) -> Vec<String> {
+        let all = self.all();
+        let streams = self.uncopied(BackupSelector::default());
+        streams.filter_map(|stream| stream.note(&all)).collect()
+    }
+
+    /// The same for those that a restore should have, unless the cluster has them.
+    pub(super) fn notes_on_uncopied_beside(
         &self,
-        selector: BackupSelector<'_>,
         choice: &Choice<'_>,
+        selector: BackupSelector<'_>,
         present: &BTreeMap<String, String>,
     ) -> Vec<String> {
-        let is_left_out = |stream: &&UncopiedStream| {
-            let mut taken = choice.restores.iter().chain(&choice.present);
-            let has_successor =
-                taken.any(|other| other.name() == stream.name && other.newest.created_at > stream.created_at);
-            let is_there =
-                selector.stream.is_none() && present.get(&stream.name) == Some(&stream.incarnation);
-            !has_successor && !is_there
+        let taken = [&choice.restores[..], &choice.present].concat();
+        let is_absent = |Uncopied { stream, .. }: &&Uncopied| {
+            selector.stream.is_some() || present.get(&stream.name) != Some(&stream.incarnation)
         };
-        let note = |stream: &UncopiedStream| {
-            format!(
-                "stream {} ({:.8}) is left out, because it has failed in every backup since it was created at {}",
-                stream.name, stream.incarnation, stream.created_at
-            )
-        };
-        self.uncopied(selector).filter(is_left_out).map(note).collect()
+        let streams = self.uncopied(selector).filter(is_absent);
+        streams.filter_map(|stream| stream.note(&taken)).collect()
     }
 
     /// A clause for an error, if the `selector` means streams that no run has copied. It names one, and counts the others.
     pub fn uncopied_summary(&self, selector: BackupSelector<'_>) -> Option<String> {
         let mut streams = self.uncopied(selector);
-        let name = &streams.next()?.name;
+        let name = &streams.next()?.stream.name;
         Some(match streams.count() {
             0 => format!("stream {name} has failed in every run"),
             more => format!("stream {name} and {more} more have failed in every run"),
         })
     }
 
+    /// The one such stream of this name whose incarnation begins like this.
+    pub fn find_uncopied(&self, name: &str, beginning: &str) -> Option<&Uncopied> {
+        let mut meant = self.uncopied(BackupSelector {
+            stream: Some(name),
+            incarnation: Some(beginning),
+            ..BackupSelector::default()
+        });
+        let found = meant.next()?;
+        meant.next().is_none().then_some(found)
+    }
+
+    /// The name of such a stream that was restored from these `backups`. Only they have its records.
+    pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&str> {
+        let mut streams = self.uncopied(BackupSelector::default());
+        let found = streams.find(|found| origin::is_from(found.incarnation(), &backups.newest))?;
+        Some(&found.stream.name)
+    }
+
     /// Sorted by name.
-    fn uncopied(&self, selector: BackupSelector<'_>) -> impl Iterator<Item = &UncopiedStream> {
+    fn uncopied(&self, selector: BackupSelector<'_>) -> vec::IntoIter<&Uncopied> {
         let mut streams = Vec::new();
         for (writer, own) in &self.uncopied {
             if writer.starts_with(selector.writer.unwrap_or_default()) {
                 streams.extend(own.values());
             }
         }
-        streams.retain(|stream| {
+        let beginning = selector.incarnation.unwrap_or_default();
+        streams.retain(|Uncopied { stream, .. }| {
             selector.stream.is_none_or(|name| name == stream.name)
-                && stream
-                    .incarnation
-                    .starts_with(selector.incarnation.unwrap_or_default())
+                && stream.incarnation.starts_with(beginning)
                 && self.find(&stream.name, &stream.incarnation).is_none()
         });
-        streams.sort_by_key(|stream| &stream.name);
+        streams.sort_by_key(|found| &found.stream.name);
         streams.into_iter()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use jiff::Timestamp;
-
     use super::*;
     use crate::{
         Refusal,
@@ -80,7 +138,7 @@ mod tests {
     const OLD_ORDERS: Stream = ("orders", 'b', 2);
     const ORDERS: Stream = ("orders", 'c', 15);
     const NEW_ORDERS: Stream = ("orders", 'd', 25);
-    const NOTE: &str = "stream orders (cccccccc) is left out, because it has failed in every backup since it was created at 1970-01-01T00:00:15Z";
+    const NOTE: &str = "stream orders (cccccccc) has failed in every run since it was created at 1970-01-01T00:00:15Z, so the store has no backup of it";
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
@@ -104,6 +162,7 @@ mod tests {
             name: entry.name,
             incarnation: entry.incarnation,
             created_at: entry.created_at,
+            shards: 1,
         }));
         manifest.writer = Some(Writer {
             id: writer.to_owned(),
@@ -166,6 +225,16 @@ mod tests {
             );
             let later = history(None, &[failed.clone(), run("2", 30, &[NEW_ORDERS], &[])]);
             assert!(!has_note(&later, selector));
+            assert!(later.notes_on_uncopied().is_empty());
+            let beside = history(
+                None,
+                &[
+                    run("2", 30, &[NEW_ORDERS], &[]),
+                    run("1", 40, &[AUDIT], &[ORDERS]),
+                ],
+            );
+            assert!(has_note(&beside, selector));
+            assert_eq!(beside.notes_on_uncopied(), [NOTE]);
         }
     }
 
@@ -196,6 +265,28 @@ mod tests {
         }
         let present = [("orders".to_owned(), "c".repeat(32))].into();
         assert!(history.choose(all, &present).unwrap().notes.is_empty());
+    }
+
+    #[test]
+    fn a_recovery_takes_the_origin_of_a_restored_stream_unless_that_has_forked_the_line() {
+        let first = run("1", 10, &[OLD_ORDERS], &[]);
+        let recovery = BackupSelector {
+            is_recovery: true,
+            ..BackupSelector::default()
+        };
+        for (restored_as_of, is_taken) in [(10, true), (5, false)] {
+            let mut failed = run("1", 20, &[], &[ORDERS]);
+            let tag = origin::tag(&first.streams[0], at(restored_as_of));
+            failed.uncopied[0].incarnation = format!("{}{tag:016x}", "c".repeat(16));
+            let history = history(None, &[first.clone(), run("1", 12, &[], &[]), failed]);
+            let choice = history.choose(recovery, &BTreeMap::new());
+            assert_eq!(choice.is_ok(), is_taken);
+            assert_eq!(history.uncopied_dependent(history.all()[0]), Some("orders"));
+            if let Ok(choice) = choice {
+                assert_eq!(choice.restores[0].incarnation(), "b".repeat(32));
+                assert!(choice.notes[0].ends_with("only the records that it was restored with"));
+            }
+        }
     }
 
     #[test]

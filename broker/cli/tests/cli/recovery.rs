@@ -151,6 +151,6 @@ async fn a_stored_manifest_names_the_stream_that_no_run_has_copied() {
     let refused = broker.felix(&format!("{restore} orders")).ends(1).await;
     refused.noted("stream orders has failed in every run");
     let restored = broker.felix(&format!("{restore} --exclusive")).ends(0).await;
-    restored.noted("is left out, because it has failed in every backup");
+    restored.noted("has failed in every run since it was created");
     assert_eq!(values(&broker, "sample").await, "copied ");
 }
