@@ -124,12 +124,16 @@ def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Pat
         store.run(brokers, "backup", "URL")
 
 
-def test_a_broker_that_comes_back_empty_during_a_run_has_deleted_nothing(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_broker_that_comes_back_empty_during_a_run_has_deleted_nothing(is_restored: bool, tmp_path: Path) -> None:
     bucket = Bucket()
     with running(felix_program("felix-broker"), tmp_path, 1) as brokers, bucket.served() as store:
         brokers.create_stream("orders", {"class": "durable"})
         felix(brokers, "publish", "orders", "beer")
         store.run(brokers, "backup", "URL")
+        if is_restored:
+            felix(brokers, "streams", "delete", "orders", "--yes")
+            store.run(brokers, "restore", "URL")
         felix(brokers, "publish", "orders", "wine")
         is_copying, is_replaced = threading.Event(), threading.Event()
 

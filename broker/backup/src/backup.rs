@@ -11,10 +11,7 @@ pub(crate) mod source;
 mod streams;
 mod transactions;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use felix_client::{Builder, Client};
@@ -24,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
-    format::manifest::{Entry, Manifest, Writer},
+    format::manifest::{Manifest, Writer},
     job_lists,
     plan::{
         work,
@@ -33,7 +30,7 @@ use crate::{
 };
 use previous::PreviousBackup;
 use source::{Brokers, Source};
-use streams::Streams;
+use streams::{Outcome, Streams};
 
 /// What a run does beside copying what is new.
 #[derive(Clone, Copy, Debug)]
@@ -154,9 +151,7 @@ async fn attempt(
         markers: source.markers().await?,
     };
     let outcome = streams.back_up().await?;
-    if let Some(last) = last {
-        check_deletions(source, &identity, last, &outcome.entries).await?;
-    }
+    check_deletions(source, &identity, &outcome).await?;
     let mut writer = writer::next(&identity, last, previous.others.clone(), outcome.time, due);
     // The last manifest has no writer's id if release 0.4.0 wrote it, so the id comes from an earlier one.
     writer.id = previous.writer.clone().unwrap_or(writer.id);
@@ -205,19 +200,20 @@ async fn attempt(
     Ok(outcome.failures)
 }
 
-/// A manifest that lacks a stream records its deletion. So if one has vanished during the run, the brokers must still be those that
-/// have written the `last` manifest, and not new ones on empty volumes.
-async fn check_deletions(
-    source: &impl Source,
-    identity: &Identity,
-    last: &Manifest,
-    entries: &[Entry],
-) -> Result<(), Error> {
-    let kept = BTreeSet::from_iter(entries.iter().map(|entry| &entry.incarnation));
-    let mut backed_up = last.streams.iter().map(|entry| &entry.incarnation);
-    let has_vanished =
-        backed_up.any(|former| identity.incarnations.contains(former) && !kept.contains(former));
-    if has_vanished && !source.identity().await?.has_written(last) {
+/// A manifest that lacks a stream records its deletion. So if one has vanished during the run, the cluster must still be the one
+/// with this `identity`, and not a new one on empty volumes.
+async fn check_deletions(source: &impl Source, identity: &Identity, outcome: &Outcome) -> Result<(), Error> {
+    let mut vanished = identity.incarnations.clone();
+    let uncopied = outcome.uncopied.iter().map(|stream| &stream.incarnation);
+    for kept in outcome
+        .entries
+        .iter()
+        .map(|entry| &entry.incarnation)
+        .chain(uncopied)
+    {
+        vanished.remove(kept);
+    }
+    if !vanished.is_empty() && !source.identity().await?.is_same_cluster(identity) {
         return Err(Error::Permanent(
             "another cluster has taken the place of the brokers during the run, and lacks their streams; check their volumes, or restore the streams"
                 .to_owned(),

@@ -31,6 +31,10 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
+    pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
+        !self.brokers.is_disjoint(&other.brokers) || !self.incarnations.is_disjoint(&other.incarnations)
+    }
+
     pub(crate) fn has_written(&self, manifest: &Manifest) -> bool {
         let mut entries = manifest.streams.iter();
         let writer = manifest.writer.as_ref();
