@@ -54,6 +54,8 @@ pub struct BackedUp {
     pub failures: Vec<(String, Error)>,
     /// What needs attention although it has not failed.
     pub warnings: Vec<String>,
+    /// Whether one of the failures is a gap.
+    has_gap: bool,
 }
 
 /// Makes a client get each batch as the broker stores it. A restored stream could otherwise be many times as large as its original.
@@ -89,7 +91,9 @@ pub(crate) async fn run(
         .without_max_delay();
     let mut pauses = pauses.without_max_times().build();
     let mut pause = pauses.next().unwrap_or_default();
-    while failed.values().any(Error::may_pass) && began.elapsed() + pause < source.timeout() {
+    // No later run can report a gap, so this one must not be stopped while it waits.
+    while !done.has_gap && failed.values().any(Error::may_pass) && began.elapsed() + pause < source.timeout()
+    {
         sleep(pause).await;
         let streams = match source.streams().await {
             Ok(streams) => streams,
@@ -100,7 +104,7 @@ pub(crate) async fn run(
         if served.any(|stream| failed.get(&stream.name).is_some_and(Error::may_pass)) {
             match attempt(source, store, options, &mut done).await {
                 Ok(still_failed) => failed = still_failed,
-                // Only this run can report the gaps and losses that the earlier attempts have found.
+                // Only this run can report the lost volumes that the earlier attempts have found.
                 Err(error) => {
                     done.failures.push(("a further attempt".to_owned(), error));
                     break;
@@ -178,6 +182,7 @@ async fn attempt(
     let name = store.put_manifest(&manifest).await?;
     done.time = outcome.time;
     done.streams = outcome.complete;
+    done.has_gap = !outcome.gaps.is_empty();
     for (name, gap) in outcome.gaps {
         done.failures.push((format!("stream {name}"), gap));
     }
