@@ -226,7 +226,7 @@ async fn verify(store: &Store, is_recovery: bool, options: Options) -> Result<Ve
 }
 
 async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Options) -> Result<(), Failure> {
-    let history = history(store, None, Exit::Final).await?;
+    let history = with_progress(store, "manifests", felix_backup::history(store, None)).await?;
     let incarnation = if let Some(backups) = history.find(name, incarnation) {
         if let Some(dependent) = history.dependents(backups).last() {
             return Err(Failure::permanent(format!(
@@ -236,7 +236,9 @@ async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Optio
         }
         if let Some(dependent) = history.uncopied_dependent(backups) {
             return Err(Failure::permanent(format!(
-                "only this backup has the records that stream {dependent} was restored with; back that stream up first"
+                "only this backup has the records that stream {} ({:.8}) was restored with; back that stream up, or forget it first",
+                dependent.name(),
+                dependent.incarnation()
             )));
         }
         felix_backup::forget(store, backups).await?;

@@ -86,9 +86,12 @@ impl History {
         let mut has_any = false;
         for (name, streams) in self.by_name() {
             let candidates = match writer {
-                Some(writer) => {
-                    Vec::from_iter(streams.iter().copied().rfind(|stream| stream.writer == writer))
-                }
+                Some(writer) => Vec::from_iter(
+                    streams
+                        .iter()
+                        .copied()
+                        .rfind(|stream| self.belongs_to(stream, writer)),
+                ),
                 None if selector.is_recovery => self.candidates_of_recovery(&streams),
                 None => self.candidates(&streams, false),
             };
@@ -170,7 +173,7 @@ impl History {
         let mut meant = streams.clone();
         let mut what = format!("a stream {name}");
         if let Some(writer) = writer {
-            meant.retain(|stream| stream.writer == writer);
+            meant.retain(|stream| self.belongs_to(stream, writer));
             what += " of this writer";
         }
         if let Some(beginning) = incarnation {
@@ -199,6 +202,8 @@ impl History {
 
     fn writer(&self, beginning: &str) -> Result<&str, Refusal<'_>> {
         let writers = self.all().into_iter().map(|backups| backups.writer.as_str());
+        let with_uncopied = self.uncopied.iter().filter(|(_, streams)| !streams.is_empty());
+        let writers = writers.chain(with_uncopied.map(|(writer, _)| writer.as_str()));
         let meant = BTreeSet::from_iter(writers.filter(|writer| writer.starts_with(beginning)));
         match meant.first() {
             Some(writer) if meant.len() == 1 => Ok(writer),

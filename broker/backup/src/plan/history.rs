@@ -43,6 +43,8 @@ pub struct Backups {
     pub cluster_id: String,
     /// Whether it is known to have been deleted before the time of the restore.
     pub is_deleted: bool,
+    /// Whether it was deleted, and does not count as such because it stands in for a restored stream that no run has copied.
+    stands_in: bool,
     /// How many there are.
     pub count: usize,
     /// Of two streams of one writer, the later one has the higher number.
@@ -113,14 +115,6 @@ impl History {
                 stream,
                 failed_at: clock,
             };
-            // The backup of its origin is the only one that it has.
-            for origin in self
-                .by_incarnation
-                .values_mut()
-                .filter(|backups| found.continues(backups))
-            {
-                origin.is_deleted = false;
-            }
             uncopied.insert(found.stream.incarnation.clone(), found);
         }
         for mut entry in manifest.streams {
@@ -139,6 +133,7 @@ impl History {
                 writer: writer.clone(),
                 cluster_id: manifest.cluster_id.clone(),
                 is_deleted: false,
+                stands_in: false,
                 count: 1,
                 order,
                 oldest_time: entry.time,
@@ -156,11 +151,23 @@ impl History {
                 job_lists: BTreeSet::new(),
             });
             backups.is_deleted = entry.deleted && is_past(entry.time);
+            backups.stands_in = false;
             if !backups.is_ahead_of(&entry) {
                 let writer = manifest.writer.as_ref();
                 backups.has_failed_since = writer.is_some_and(|writer| writer.clock != entry.time);
             }
             backups.add(entry, until);
+        }
+        self.choose_stand_ins();
+    }
+
+    /// The backup of its origin is the only one that a restored stream has until a run copies it.
+    fn choose_stand_ins(&mut self) {
+        for backups in self.by_incarnation.values_mut() {
+            let was_deleted = backups.is_deleted || backups.stands_in;
+            let mut uncopied = self.uncopied.values().flat_map(BTreeMap::values);
+            backups.stands_in = was_deleted && uncopied.any(|stream| stream.continues(backups));
+            backups.is_deleted = was_deleted && !backups.stands_in;
         }
     }
 

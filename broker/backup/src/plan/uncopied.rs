@@ -19,6 +19,11 @@ pub struct Uncopied {
 }
 
 impl Uncopied {
+    /// The name of the stream.
+    pub fn name(&self) -> &str {
+        &self.stream.name
+    }
+
     /// Tells it from other streams of its name.
     pub fn incarnation(&self) -> &str {
         &self.stream.incarnation
@@ -29,7 +34,13 @@ impl Uncopied {
         backups.name() == self.stream.name && origin::continues(self.incarnation(), &backups.newest)
     }
 
-    /// `None` if one of the `others` has its name, and was created after its last run.
+    /// Whether one of the `others` has its name, and was created after its last run.
+    fn has_successor(&self, others: &[&Backups]) -> bool {
+        let mut namesakes = others.iter().filter(|other| other.name() == self.stream.name);
+        namesakes.any(|other| other.newest.created_at > self.failed_at)
+    }
+
+    /// `None` if it has a successor among the `others`.
     fn note(&self, others: &[&Backups]) -> Option<String> {
         let UncopiedStream {
             name,
@@ -37,9 +48,7 @@ impl Uncopied {
             created_at,
             ..
         } = &self.stream;
-        let is_successor =
-            |other: &&Backups| other.name() == name && other.newest.created_at > self.failed_at;
-        if others.iter().any(is_successor) {
+        if self.has_successor(others) {
             return None;
         }
         let (event, result) = if others.iter().any(|other| self.continues(other)) {
@@ -97,11 +106,18 @@ impl History {
         meant.next().is_none().then_some(found)
     }
 
-    /// The name of such a stream that was restored from these `backups`. Only they have its records.
-    pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&str> {
+    /// Such a stream that was restored from these `backups`, and has no successor. Only they have its records.
+    pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&Uncopied> {
+        let all = self.all();
         let mut streams = self.uncopied(BackupSelector::default());
-        let found = streams.find(|found| origin::is_from(found.incarnation(), &backups.newest))?;
-        Some(&found.stream.name)
+        streams
+            .find(|found| origin::is_from(found.incarnation(), &backups.newest) && !found.has_successor(&all))
+    }
+
+    /// Whether these `backups` are of this `writer`, or are the only ones of a stream that it has restored.
+    pub(super) fn belongs_to(&self, backups: &Backups, writer: &str) -> bool {
+        let mut uncopied = self.uncopied.get(writer).into_iter().flat_map(BTreeMap::values);
+        backups.writer == writer || uncopied.any(|stream| stream.continues(backups))
     }
 
     /// Sorted by name.
@@ -281,12 +297,41 @@ mod tests {
             let history = history(None, &[first.clone(), run("1", 12, &[], &[]), failed]);
             let choice = history.choose(recovery, &BTreeMap::new());
             assert_eq!(choice.is_ok(), is_taken);
-            assert_eq!(history.uncopied_dependent(history.all()[0]), Some("orders"));
+            assert!(history.uncopied_dependent(history.all()[0]).is_some());
             if let Ok(choice) = choice {
                 assert_eq!(choice.restores[0].incarnation(), "b".repeat(32));
                 assert!(choice.notes[0].ends_with("only the records that it was restored with"));
             }
         }
+    }
+
+    #[test]
+    fn an_origin_stands_in_for_the_stream_of_another_writer_only_while_that_needs_it() {
+        let first = run("1", 10, &[AUDIT, OLD_ORDERS], &[]);
+        let mut failed = run("2", 20, &[], &[ORDERS]);
+        let tag = origin::tag(&first.streams[1], at(10));
+        failed.uncopied[0].incarnation = format!("{}{tag:016x}", "c".repeat(16));
+        let runs = [first, run("1", 12, &[AUDIT], &[]), failed];
+        let then = |last: Manifest| history(None, &[&runs[..], &[last]].concat());
+
+        let restored = history(None, &runs);
+        for stream in [None, Some("orders")] {
+            let selector = BackupSelector {
+                stream,
+                writer: Some("2"),
+                ..BackupSelector::default()
+            };
+            let choice = restored.choose(selector, &BTreeMap::new()).unwrap();
+            assert_eq!(choice.restores[0].incarnation(), "b".repeat(32));
+        }
+        let deleted_again = then(run("2", 30, &[], &[]));
+        assert!(deleted_again.find("orders", "b").unwrap().is_deleted);
+        let recovered = then(run("3", 30, &[NEW_ORDERS], &[]));
+        assert!(
+            recovered
+                .uncopied_dependent(recovered.find("orders", "b").unwrap())
+                .is_none()
+        );
     }
 
     #[test]
