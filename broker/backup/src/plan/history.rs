@@ -42,8 +42,8 @@ pub struct Backups {
     /// The id that this cluster shows elsewhere. Other clusters may have it too.
     pub cluster_id: String,
     /// Whether it is known to have been deleted before the time of the restore.
-    pub is_deleted: bool,
-    /// Whether it was deleted, and does not count as such because it stands in for a restored stream that no run has copied.
+    was_deleted: bool,
+    /// Whether a stream that no run has copied was restored from these backups, which are then its only ones.
     stands_in: bool,
     /// How many there are.
     pub count: usize,
@@ -103,7 +103,7 @@ impl History {
         if !is_outdated && is_past(clock) {
             uncopied.clear();
             for backups in self.by_incarnation.values_mut() {
-                backups.is_deleted |= backups.writer == writer;
+                backups.was_deleted |= backups.writer == writer;
             }
         }
         for stream in manifest
@@ -132,7 +132,7 @@ impl History {
             let backups = known.or_insert_with(|| Backups {
                 writer: writer.clone(),
                 cluster_id: manifest.cluster_id.clone(),
-                is_deleted: false,
+                was_deleted: false,
                 stands_in: false,
                 count: 1,
                 order,
@@ -150,24 +150,16 @@ impl History {
                 full_copies: BTreeMap::new(),
                 job_lists: BTreeSet::new(),
             });
-            backups.is_deleted = entry.deleted && is_past(entry.time);
-            backups.stands_in = false;
+            backups.was_deleted = entry.deleted && is_past(entry.time);
             if !backups.is_ahead_of(&entry) {
                 let writer = manifest.writer.as_ref();
                 backups.has_failed_since = writer.is_some_and(|writer| writer.clock != entry.time);
             }
             backups.add(entry, until);
         }
-        self.choose_stand_ins();
-    }
-
-    /// The backup of its origin is the only one that a restored stream has until a run copies it.
-    fn choose_stand_ins(&mut self) {
         for backups in self.by_incarnation.values_mut() {
-            let was_deleted = backups.is_deleted || backups.stands_in;
             let mut uncopied = self.uncopied.values().flat_map(BTreeMap::values);
-            backups.stands_in = was_deleted && uncopied.any(|stream| stream.continues(backups));
-            backups.is_deleted = was_deleted && !backups.stands_in;
+            backups.stands_in = uncopied.any(|stream| stream.continues(backups));
         }
     }
 
@@ -254,6 +246,11 @@ impl History {
 }
 
 impl Backups {
+    /// Whether a restore treats the stream as deleted. It does not while the backups stand in for a restored stream.
+    pub const fn is_deleted(&self) -> bool {
+        self.was_deleted && !self.stands_in
+    }
+
     /// Whether a backup with more records is known already. A run in which the stream has failed repeats an older entry, and a wrong
     /// clock puts a manifest out of order.
     fn is_ahead_of(&self, entry: &Entry) -> bool {

@@ -325,7 +325,7 @@ mod tests {
             assert_eq!(choice.restores[0].incarnation(), "b".repeat(32));
         }
         let deleted_again = then(run("2", 30, &[], &[]));
-        assert!(deleted_again.find("orders", "b").unwrap().is_deleted);
+        assert!(deleted_again.find("orders", "b").unwrap().is_deleted());
         let recovered = then(run("3", 30, &[NEW_ORDERS], &[]));
         assert!(
             recovered
