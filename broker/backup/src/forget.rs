@@ -1,7 +1,7 @@
 //! Deletes all backups of one stream, which pruning never does.
 
 use crate::{
-    Backups, Error, Store, Uncopied,
+    Backups, Error, Store, StreamWithoutBackup,
     format::manifest::{self, Entry},
 };
 
@@ -18,7 +18,10 @@ pub async fn forget(store: &Store, backups: &Backups) -> Result<(), Error> {
 ///
 /// # Errors
 /// The store fails, or a manifest is damaged.
-pub async fn forget_uncopied(store: &Store, Uncopied { stream, .. }: &Uncopied) -> Result<(), Error> {
+pub async fn forget_uncopied(
+    store: &Store,
+    StreamWithoutBackup { stream, .. }: &StreamWithoutBackup,
+) -> Result<(), Error> {
     let entry = Entry {
         name: stream.name.clone(),
         incarnation: stream.incarnation.clone(),

@@ -24,7 +24,7 @@ pub use plan::{
     choice::{BackupSelector, Choice, Refusal},
     existing::{Difference, EarlierRestore, RestoreEvidence},
     history::{Backups, History},
-    uncopied::Uncopied,
+    uncopied::StreamWithoutBackup,
 };
 pub use read::{Verified, history, verify};
 pub use restore::{RestoreOptions, Restored, difference, earlier_notes, is_restored, restore};

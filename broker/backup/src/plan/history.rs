@@ -13,7 +13,7 @@ use super::{
     entry::{carry_over, mark_unpacked},
     losses::LostSpan,
     offsets,
-    uncopied::Uncopied,
+    uncopied::StreamWithoutBackup,
 };
 use crate::{
     Error,
@@ -29,7 +29,7 @@ pub struct History {
     pub(crate) until: Option<Timestamp>,
     by_incarnation: BTreeMap<String, Backups>,
     /// By writer and incarnation, the streams that it had at the time of the restore and could not copy. A later run may have.
-    pub(super) uncopied: BTreeMap<String, BTreeMap<String, Uncopied>>,
+    pub(super) uncopied: BTreeMap<String, BTreeMap<String, StreamWithoutBackup>>,
     /// What is wrong with the manifests that were left out.
     pub damaged: Vec<String>,
 }
@@ -111,7 +111,7 @@ impl History {
             .into_iter()
             .filter(|stream| is_past(stream.created_at))
         {
-            let found = Uncopied {
+            let found = StreamWithoutBackup {
                 stream,
                 failed_at: clock,
             };

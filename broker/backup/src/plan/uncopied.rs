@@ -12,13 +12,13 @@ use crate::format::{manifest::UncopiedStream, origin};
 
 /// A stream that has failed in every run.
 #[derive(Debug)]
-pub struct Uncopied {
+pub struct StreamWithoutBackup {
     pub(crate) stream: UncopiedStream,
     /// The time of the last such run.
     pub(super) failed_at: Timestamp,
 }
 
-impl Uncopied {
+impl StreamWithoutBackup {
     /// The name of the stream.
     pub fn name(&self) -> &str {
         &self.stream.name
@@ -78,7 +78,7 @@ impl History {
         present: &BTreeMap<String, String>,
     ) -> Vec<String> {
         let taken = [&choice.restores[..], &choice.present].concat();
-        let is_absent = |Uncopied { stream, .. }: &&Uncopied| {
+        let is_absent = |StreamWithoutBackup { stream, .. }: &&StreamWithoutBackup| {
             selector.stream.is_some() || present.get(&stream.name) != Some(&stream.incarnation)
         };
         let streams = self.uncopied(selector).filter(is_absent);
@@ -96,7 +96,7 @@ impl History {
     }
 
     /// The one such stream of this name whose incarnation begins like this.
-    pub fn find_uncopied(&self, name: &str, beginning: &str) -> Option<&Uncopied> {
+    pub fn find_uncopied(&self, name: &str, beginning: &str) -> Option<&StreamWithoutBackup> {
         let mut meant = self.uncopied(BackupSelector {
             stream: Some(name),
             incarnation: Some(beginning),
@@ -107,7 +107,7 @@ impl History {
     }
 
     /// Such a stream that was restored from these `backups`, and has no successor. Only they have its records.
-    pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&Uncopied> {
+    pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&StreamWithoutBackup> {
         let all = self.all();
         let mut streams = self.uncopied(BackupSelector::default());
         streams
@@ -121,7 +121,7 @@ impl History {
     }
 
     /// Sorted by name.
-    fn uncopied(&self, selector: BackupSelector<'_>) -> vec::IntoIter<&Uncopied> {
+    fn uncopied(&self, selector: BackupSelector<'_>) -> vec::IntoIter<&StreamWithoutBackup> {
         let mut streams = Vec::new();
         for (writer, own) in &self.uncopied {
             if writer.starts_with(selector.writer.unwrap_or_default()) {
@@ -129,7 +129,7 @@ impl History {
             }
         }
         let beginning = selector.incarnation.unwrap_or_default();
-        streams.retain(|Uncopied { stream, .. }| {
+        streams.retain(|StreamWithoutBackup { stream, .. }| {
             selector.stream.is_none_or(|name| name == stream.name)
                 && stream.incarnation.starts_with(beginning)
                 && self.find(&stream.name, &stream.incarnation).is_none()
