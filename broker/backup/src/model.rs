@@ -59,6 +59,18 @@ fn play<T>(seed: u64, history: impl Future<Output = T>) -> T {
         .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"))
 }
 
+/// Plays a history for each seed, after `prepare` has chosen what may happen in it.
+fn play_all(seeds: &[u64], prepare: impl Fn(&mut World)) -> Counts {
+    let mut counts = Counts::default();
+    for seed in seeds {
+        let mut world = World::new(*seed, seeds.len() == 1, counts);
+        prepare(&mut world);
+        counts = play(*seed, world.play());
+    }
+    println!("{} seeds: {counts:?}", seeds.len());
+    counts
+}
+
 #[test]
 fn a_restore_has_all_that_its_line_was_given_or_fails() {
     let seeds = seeds();
@@ -67,11 +79,7 @@ fn a_restore_has_all_that_its_line_was_given_or_fails() {
         .iter()
         .filter(|seed| **seed >= FIRST_SEED_WITH_DELETIONS)
         .count();
-    let mut counts = Counts::default();
-    for seed in seeds {
-        counts = play(seed, World::new(seed, runs == 1, counts).play());
-    }
-    println!("{runs} seeds: {counts:?}");
+    let counts = play_all(&seeds, |_| ());
     if runs >= DEFAULT_SEEDS {
         counts.assert_that_every_case_occurred();
     }
@@ -82,13 +90,7 @@ fn a_restore_has_all_that_its_line_was_given_or_fails() {
 fn a_restore_has_all_that_its_line_was_given_across_growths() {
     let seeds = seeds();
     let runs = seeds.len() as u64;
-    let mut counts = Counts::default();
-    for seed in seeds {
-        let mut world = World::new(seed, runs == 1, counts);
-        world.clusters.has_growths = true;
-        counts = play(seed, world.play());
-    }
-    println!("{runs} seeds: {counts:?}");
+    let counts = play_all(&seeds, |world| world.clusters.has_growths = true);
     if runs >= DEFAULT_SEEDS {
         assert!(counts.restores_after_a_growth > 0 && counts.restores_before_a_growth > 0);
     }
@@ -98,14 +100,9 @@ fn a_restore_has_all_that_its_line_was_given_across_growths() {
 fn a_restore_names_the_streams_that_outages_have_left_without_a_backup() {
     let seeds = seeds();
     let runs = seeds.len() as u64;
-    let mut counts = Counts::default();
     // Most of these histories meet the case, so a part of the seeds is enough.
-    for seed in seeds.into_iter().step_by(5) {
-        let mut world = World::new(seed, runs == 1, counts);
-        world.clusters.has_outages = true;
-        counts = play(seed, world.play());
-    }
-    println!("{runs} seeds: {counts:?}");
+    let some = Vec::from_iter(seeds.into_iter().step_by(5));
+    let counts = play_all(&some, |world| world.clusters.has_outages = true);
     assert!(runs < DEFAULT_SEEDS || counts.uncopied_streams > 0);
 }
 

@@ -36,14 +36,16 @@ pub(crate) const fn had_records(gap: &Range<u64>) -> bool {
     !offsets::is_jump(gap.start, gap.end)
 }
 
+/// The offsets of the gaps among the `objects` that stand for records.
+pub(super) fn among(objects: &[Object]) -> impl Iterator<Item = &Range<u64>> {
+    let gaps = objects.iter().filter(|object| object.is_gap);
+    gaps.map(|gap| &gap.offsets).filter(|gap| had_records(gap))
+}
+
 /// The first gap among the `objects` that begins in `removed`: the offsets between the end of a shard's last backup and its present
 /// first offset. A run that has stored it was interrupted before it could report that.
 pub(crate) fn left_unreported(objects: &[Object], removed: Range<u64>) -> Option<Range<u64>> {
-    let mut gaps = objects
-        .iter()
-        .filter(|object| object.is_gap && had_records(&object.offsets));
-    let gap = gaps.find(|gap| removed.contains(&gap.offsets.start))?;
-    Some(gap.offsets.clone())
+    among(objects).find(|gap| removed.contains(&gap.start)).cloned()
 }
 
 /// The words for a span of time whose beginning may be unknown.

@@ -5,7 +5,7 @@
 
 use felix_admin::MAX_RESTORED_RANGES;
 
-use super::gaps::had_records;
+use super::gaps;
 use crate::format::{
     manifest::{Entry, Shard},
     object::Object,
@@ -14,10 +14,9 @@ use crate::format::{
 /// The end of the last records that were removed before they were copied; 0 if none were. `missed_below` is that end as this run has
 /// seen it. A concurrent run may have stored further gaps among the `objects`.
 pub(crate) fn end_of_gaps(missed_below: u64, objects: &[Object]) -> u64 {
-    let gaps = objects
-        .iter()
-        .filter(|object| object.is_gap && had_records(&object.offsets));
-    gaps.map(|gap| gap.offsets.end).fold(missed_below, u64::max)
+    gaps::among(objects)
+        .map(|gap| gap.end)
+        .fold(missed_below, u64::max)
 }
 
 /// [`Shard::overtaken_below`] after a copy. `first` is where the shard began before the run read the end of any stream.
