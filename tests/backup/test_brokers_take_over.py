@@ -96,6 +96,46 @@ def test_a_restore_names_the_streams_that_no_run_has_copied(tmp_path: Path) -> N
             assert name not in store.run(brokers, "backup", "list", "URL")
 
 
+def test_a_stream_is_forgotten_in_a_store_without_any_copied_stream(tmp_path: Path) -> None:
+    bucket = Bucket()
+    with running(felix_program("felix-broker"), tmp_path, 1) as brokers, bucket.served() as store:
+        brokers.create_stream("orders", {"class": "durable"})
+        felix(brokers, "publish", "orders", "beer")
+        incarnation = brokers.call("GET", "streams/orders")["stream"]["incarnation"]
+        hit_first_broker(brokers, bucket, signal.SIGKILL)
+        store.run(brokers, "backup", "URL", "--timeout=2s", code=3)
+
+        bucket.interfere = lambda _: None
+        assert "stream orders has failed in every run" in store.run(brokers, "backup", "verify", "URL", code=1)
+        store.run(brokers, "backup", "forget", "URL", "orders", incarnation)
+        assert "check its bucket and prefix" in store.run(brokers, "backup", "verify", "URL", code=1)
+
+
+def outrun_the_backup(brokers: Brokers, name: str) -> None:
+    """Publishes until retention has removed the second record of the stream."""
+
+    def is_outrun() -> bool:
+        felix(brokers, "publish", name, given=f"{'x' * 100_000}\n" * 100)
+        return bool(brokers.shards(name)[0]["firstOffset"] > 1)
+
+    wait_for("retention", is_outrun)
+
+
+def test_a_run_that_has_found_a_gap_does_not_wait_for_a_broker(tmp_path: Path) -> None:
+    """No later run reports that gap, and a run that waits may be stopped."""
+    with running(felix_program("felix-broker"), tmp_path) as brokers, Bucket().served() as store:
+        brokers.create_stream("audit", {"class": "durable", "shards": 3})
+        brokers.create_stream("orders", {"class": "quorum", "retention": {"bytes": 16 << 20}})
+        felix(brokers, "publish", "orders", "beer")
+        store.run(brokers, "backup", "URL")
+        outrun_the_backup(brokers, "orders")
+        brokers.kill(3)
+
+        said = store.run(brokers, "backup", "URL", "--timeout=1h", code=1)
+        assert "retention has removed the offsets" in said
+        assert "stream audit" in said
+
+
 def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Path) -> None:
     bucket = Bucket()
     with running(felix_program("felix-broker"), tmp_path, 1) as brokers, bucket.served() as store:
@@ -103,17 +143,13 @@ def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Pat
         felix(brokers, "publish", "orders", "beer")
         store.run(brokers, "backup", "URL")
 
-        def is_outrun() -> bool:
-            felix(brokers, "publish", "orders", given=f"{'x' * 100_000}\n" * 100)
-            return bool(brokers.shards("orders")[0]["firstOffset"] > 1)
-
         def kill(request: Request) -> Response | None:
             if request.method != "PUT" or not request.path.endswith(".batches"):
                 return None
             run.kill()
             return error(503, "SlowDown")
 
-        wait_for("retention", is_outrun)
+        outrun_the_backup(brokers, "orders")
         bucket.interfere = kill
         run = store.start(brokers, "backup", "URL")
         ended(run, -signal.SIGKILL)
