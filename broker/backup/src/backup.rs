@@ -10,6 +10,7 @@ pub(crate) mod shard;
 pub(crate) mod source;
 mod streams;
 mod transactions;
+mod uncopied;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -161,7 +162,7 @@ async fn attempt(
     writer.id = previous.writer.clone().unwrap_or(writer.id);
     let time = writer::manifest_time(outcome.time, last);
     let mut manifest = Manifest::new(identity.cluster_id, time, outcome.entries);
-    manifest.uncopied = outcome.uncopied;
+    uncopied::list_apart(store, &mut manifest, last).await;
     done.writer.clone_from(&writer.id);
     for warning in warnings(&manifest, &writer, outcome.began, clock_offset) {
         done.warn(warning);
@@ -209,14 +210,8 @@ async fn attempt(
 /// with this `identity`, and not a new one on empty volumes.
 async fn check_deletions(source: &impl Source, identity: &Identity, outcome: &Outcome) -> Result<(), Error> {
     let mut vanished = identity.incarnations.clone();
-    let uncopied = outcome.uncopied.iter().map(|stream| &stream.incarnation);
-    for kept in outcome
-        .entries
-        .iter()
-        .map(|entry| &entry.incarnation)
-        .chain(uncopied)
-    {
-        vanished.remove(kept);
+    for entry in &outcome.entries {
+        vanished.remove(&entry.incarnation);
     }
     if !vanished.is_empty() && !source.identity().await?.is_same_cluster(identity) {
         return Err(Error::Permanent(

@@ -161,14 +161,14 @@ async fn list(store: &Store, options: Options) -> Result<(), Failure> {
         let origin = history.origin_of(backups.incarnation()).map(Backups::incarnation);
         let json = json!({
             "name": backups.name(), "incarnation": backups.incarnation(), "class": spec.class, "shards": spec.shards,
-            "bytes": backups.bytes(), "backups": backups.count, "oldest": oldest, "newest": newest, "deleted": backups.is_deleted(),
+            "bytes": backups.bytes(), "backups": backups.count, "oldest": oldest, "newest": newest, "deleted": backups.is_deleted,
             "writer": backups.writer, "clusterId": backups.cluster_id, "restoredFrom": origin,
         });
         if options.json {
             output::write(escape::json_line(&json)).await?;
         }
         rows.push(vec![
-            backups.name().to_owned() + if backups.is_deleted() { " (deleted)" } else { "" },
+            backups.name().to_owned() + if backups.is_deleted { " (deleted)" } else { "" },
             table::cell(&json["class"]),
             spec.shards.to_string(),
             units::volume(backups.bytes()),
@@ -269,7 +269,7 @@ fn several(candidates: &[&Backups]) -> String {
                 backups.incarnation(),
                 backups.times()[1],
                 units::volume(backups.bytes()),
-                if backups.is_deleted() { ", deleted" } else { "" }
+                if backups.is_deleted { ", deleted" } else { "" }
             )
         };
         let each = Vec::from_iter(streams.iter().map(describe));

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Error, Store,
-    format::manifest::{Entry, Group, Manifest, Shard, UncopiedStream},
+    format::manifest::{Entry, Group, Manifest, Shard},
     plan::{
         commits, entry, jobs,
         transactions::{self, Markers},
@@ -41,7 +41,6 @@ pub(super) struct Outcome {
     /// The same for the first pass.
     pub(super) began: Timestamp,
     pub(super) entries: Vec<Entry>,
-    pub(super) uncopied: Vec<UncopiedStream>,
     /// The positions that the last pass has taken, by incarnation.
     consumers: BTreeMap<String, Consumers>,
     /// Whether records or streams were deleted before the last pass could copy them.
@@ -70,8 +69,6 @@ struct StreamBackup<'a> {
     entry: Entry,
     /// It has as many shards as the stream has now.
     previous: Option<&'a Entry>,
-    /// The number of the stream's shards. The entry has none if their offsets could not be read.
-    shards: usize,
     /// `None` if they could not be read.
     consumers: Option<Consumers>,
     /// The shards that can be copied.
@@ -243,7 +240,6 @@ impl<S: Source> Streams<'_, S> {
                 ..Entry::default()
             },
             previous,
-            shards: shard_count(stream),
             consumers: None,
             available: Vec::new(),
             failure: None,
@@ -253,7 +249,10 @@ impl<S: Source> Streams<'_, S> {
         let steady_time = self
             .previous
             .map_or(earlier_time, |previous| previous.clock().min(earlier_time));
-        for (number, kept) in backup.note(offsets).into_iter().flatten().enumerate() {
+        let offsets = backup
+            .note(offsets)
+            .unwrap_or_else(|| vec![None; shard_count(stream)]);
+        for (number, kept) in offsets.into_iter().enumerate() {
             let shard = match backup.note(kept.ok_or_else(|| unavailable(number))) {
                 Some(mut kept) => {
                     if let Ok(consumers) = &consumers {
@@ -312,18 +311,9 @@ impl Outcome {
             Some(failure) => drop(self.failures.insert(entry.name.clone(), failure)),
             None => self.complete += 1,
         }
-        if entry.shards.iter().any(|shard| shard.as_of.is_none()) {
-            self.entries.push(backup.finish(is_complete));
-        } else if let Some(unchanged) = find(previous, &entry.incarnation) {
-            self.entries.push(unchanged.clone());
-        } else {
-            self.uncopied.push(UncopiedStream {
-                name: backup.entry.name,
-                incarnation: backup.entry.incarnation,
-                created_at: backup.entry.created_at,
-                shards: backup.shards,
-            });
-        }
+        let unchanged = find(previous, &entry.incarnation).filter(|_| entry.has_failed_wholly());
+        self.entries
+            .push(unchanged.cloned().unwrap_or_else(|| backup.finish(is_complete)));
     }
 }
 

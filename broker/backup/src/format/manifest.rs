@@ -39,7 +39,7 @@ pub(crate) struct Manifest {
     pub(crate) uncopied: Vec<UncopiedStream>,
 }
 
-/// A stream without an [`Entry`], because all its shards have failed in all runs so far.
+/// A stream without an [`Entry`], because all its shards have failed in all runs so far, and it continues no other backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UncopiedStream {
@@ -262,6 +262,11 @@ impl Entry {
     /// The number of the first shard that no run has copied.
     pub(crate) fn first_uncopied_shard(&self) -> Option<usize> {
         (0..self.shards.len()).find(|number| self.copied(*number).is_none())
+    }
+
+    /// Whether all shards have failed in the run that has made the entry.
+    pub(crate) fn has_failed_wholly(&self) -> bool {
+        self.shards.iter().all(|shard| shard.as_of.is_some())
     }
 
     /// Whether both have the same consumers, with the same positions and jobs.

@@ -86,12 +86,9 @@ impl History {
         let mut has_any = false;
         for (name, streams) in self.by_name() {
             let candidates = match writer {
-                Some(writer) => Vec::from_iter(
-                    streams
-                        .iter()
-                        .copied()
-                        .rfind(|stream| self.belongs_to(stream, writer)),
-                ),
+                Some(writer) => {
+                    Vec::from_iter(streams.iter().copied().rfind(|stream| stream.writer == writer))
+                }
                 None if selector.is_recovery => self.candidates_of_recovery(&streams),
                 None => self.candidates(&streams, false),
             };
@@ -110,7 +107,7 @@ impl History {
                     continue;
                 }
                 [only] if is_there(only) => {
-                    if only.is_deleted() {
+                    if only.is_deleted {
                         let note = format!(
                             "stream {name} was deleted later, and stays because it was restored earlier"
                         );
@@ -118,7 +115,7 @@ impl History {
                     }
                     choice.present.push(only);
                 }
-                _ if candidates.iter().all(|candidate| candidate.is_deleted()) => {
+                _ if candidates.iter().all(|candidate| candidate.is_deleted) => {
                     let note = format!("stream {name} was deleted; name it to restore it");
                     choice.notes.push(note);
                     continue;
@@ -155,7 +152,7 @@ impl History {
         let mut foreign = Vec::new();
         for streams in self.by_name().values() {
             let candidates = self.candidates_of_recovery(streams);
-            if candidates.iter().any(|candidate| !candidate.is_deleted()) {
+            if candidates.iter().any(|candidate| !candidate.is_deleted) {
                 foreign.extend(candidates);
             }
         }
@@ -173,7 +170,7 @@ impl History {
         let mut meant = streams.clone();
         let mut what = format!("a stream {name}");
         if let Some(writer) = writer {
-            meant.retain(|stream| self.belongs_to(stream, writer));
+            meant.retain(|stream| stream.writer == writer);
             what += " of this writer";
         }
         if let Some(beginning) = incarnation {
@@ -230,16 +227,16 @@ impl History {
     fn candidates<'a>(&self, streams: &[&'a Backups], is_named: bool) -> Vec<&'a Backups> {
         let mut last = streams.to_vec();
         last.retain(|stream| !streams.iter().any(|other| self.replaces(other, stream)));
-        let running = Vec::from_iter(last.iter().copied().filter(|stream| !stream.is_deleted()));
+        let running = Vec::from_iter(last.iter().copied().filter(|stream| !stream.is_deleted));
         last.retain(|stream| !running.iter().any(|other| self.is_obsolete_beside(stream, other)));
         // A new cluster creates its streams empty, and may have backed them up already.
         let (mut candidates, empty): (Vec<_>, Vec<_>) = last.iter().copied().partition(|stream| {
             let is_origin = |other: &&Backups| origin::is_from(other.incarnation(), &stream.newest);
             self.has_had_records(stream) || last.iter().any(is_origin)
         });
-        if !candidates.iter().any(|stream| is_named || !stream.is_deleted()) {
+        if !candidates.iter().any(|stream| is_named || !stream.is_deleted) {
             let newest = empty.into_iter();
-            candidates.extend(newest.max_by_key(|stream| (!stream.is_deleted(), stream.order)));
+            candidates.extend(newest.max_by_key(|stream| (!stream.is_deleted, stream.order)));
         }
         candidates
     }
@@ -253,8 +250,8 @@ impl History {
                 .any(|later| later.writer == earlier.writer && later.order > earlier.order)
         };
         let mut candidates = self.candidates(streams, false);
-        if candidates.iter().any(|candidate| !candidate.is_deleted()) {
-            candidates.retain(|candidate| !(candidate.is_deleted() && has_successor(candidate)));
+        if candidates.iter().any(|candidate| !candidate.is_deleted) {
+            candidates.retain(|candidate| !(candidate.is_deleted && has_successor(candidate)));
         }
         candidates
     }
@@ -278,7 +275,7 @@ impl History {
     /// Whether `stream` is deleted, and retention would have removed all its records by the time of the other's last backups.
     fn is_obsolete_beside(&self, stream: &Backups, other: &Backups) -> bool {
         let has_expired = |shard: &Shard| stream.newest.has_expired(shard.last_time(), other.steady_time);
-        stream.is_deleted() && self.joined(stream).shards.iter().all(has_expired)
+        stream.is_deleted && self.joined(stream).shards.iter().all(has_expired)
     }
 
     /// A note for each stream with records that is neither `taken` nor one of its predecessors in its line.

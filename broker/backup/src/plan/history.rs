@@ -42,9 +42,7 @@ pub struct Backups {
     /// The id that this cluster shows elsewhere. Other clusters may have it too.
     pub cluster_id: String,
     /// Whether it is known to have been deleted before the time of the restore.
-    was_deleted: bool,
-    /// Whether a stream that no run has copied was restored from these backups, which are then its only ones.
-    stands_in: bool,
+    pub is_deleted: bool,
     /// How many there are.
     pub count: usize,
     /// Of two streams of one writer, the later one has the higher number.
@@ -103,7 +101,7 @@ impl History {
         if !is_outdated && is_past(clock) {
             uncopied.clear();
             for backups in self.by_incarnation.values_mut() {
-                backups.was_deleted |= backups.writer == writer;
+                backups.is_deleted |= backups.writer == writer;
             }
         }
         for stream in manifest
@@ -132,8 +130,7 @@ impl History {
             let backups = known.or_insert_with(|| Backups {
                 writer: writer.clone(),
                 cluster_id: manifest.cluster_id.clone(),
-                was_deleted: false,
-                stands_in: false,
+                is_deleted: false,
                 count: 1,
                 order,
                 oldest_time: entry.time,
@@ -150,16 +147,12 @@ impl History {
                 full_copies: BTreeMap::new(),
                 job_lists: BTreeSet::new(),
             });
-            backups.was_deleted = entry.deleted && is_past(entry.time);
+            backups.is_deleted = entry.deleted && is_past(entry.time);
             if !backups.is_ahead_of(&entry) {
                 let writer = manifest.writer.as_ref();
                 backups.has_failed_since = writer.is_some_and(|writer| writer.clock != entry.time);
             }
             backups.add(entry, until);
-        }
-        for backups in self.by_incarnation.values_mut() {
-            let mut uncopied = self.uncopied.values().flat_map(BTreeMap::values);
-            backups.stands_in = uncopied.any(|stream| stream.continues(backups));
         }
     }
 
@@ -225,6 +218,12 @@ impl History {
         origin::is_from(incarnation, &found.newest).then_some(found)
     }
 
+    /// The same, if the stream was restored from the newest of those backups.
+    pub(crate) fn continued_by(&self, incarnation: &str) -> Option<&Backups> {
+        let origin = self.origin_of(incarnation);
+        origin.filter(|origin| origin::continues(incarnation, &origin.newest))
+    }
+
     /// For each shard of `restored`, the highest offset in any related backup. Related are its origin, the streams that have had its
     /// name or the new `name`, and the streams that were restored from those. A quorum shard stays in its offset epoch, so the
     /// offsets of later epochs do not count for it.
@@ -246,11 +245,6 @@ impl History {
 }
 
 impl Backups {
-    /// Whether a restore treats the stream as deleted. It does not while the backups stand in for a restored stream.
-    pub const fn is_deleted(&self) -> bool {
-        self.was_deleted && !self.stands_in
-    }
-
     /// Whether a backup with more records is known already. A run in which the stream has failed repeats an older entry, and a wrong
     /// clock puts a manifest out of order.
     fn is_ahead_of(&self, entry: &Entry) -> bool {

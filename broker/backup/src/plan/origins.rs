@@ -54,9 +54,7 @@ impl History {
         let mut sections = Vec::from_iter(own);
         // Only the origin's newest backup can be joined. If the stream was restored from another one, it is unknown which records it
         // got.
-        let origin = self.origin_of(backups.incarnation());
-        let Some(origin) = origin.filter(|origin| origin::continues(backups.incarnation(), &origin.newest))
-        else {
+        let Some(origin) = self.continued_by(backups.incarnation()) else {
             return (sections, needed);
         };
         let mut former = origin.newest.clone();

@@ -83,7 +83,7 @@ impl History {
         };
         let mut others = self.all();
         others.retain(|other| {
-            other.writer == *writer && !other.is_deleted() && has_transactions(other) && !is_restored(other)
+            other.writer == *writer && !other.is_deleted && has_transactions(other) && !is_restored(other)
         });
         let mut names = Vec::from_iter(others.iter().take(MAX_NAMED).map(|other| other.name()));
         if others.len() > MAX_NAMED {

@@ -29,11 +29,6 @@ impl StreamWithoutBackup {
         &self.stream.incarnation
     }
 
-    /// Whether it was restored under the same name from the newest of these `backups`.
-    pub(super) fn continues(&self, backups: &Backups) -> bool {
-        backups.name() == self.stream.name && origin::continues(self.incarnation(), &backups.newest)
-    }
-
     /// Whether one of the `others` has its name, and was created after its last run.
     fn has_successor(&self, others: &[&Backups]) -> bool {
         let mut namesakes = others.iter().filter(|other| other.name() == self.stream.name);
@@ -51,13 +46,8 @@ impl StreamWithoutBackup {
         if self.has_successor(others) {
             return None;
         }
-        let (event, result) = if others.iter().any(|other| self.continues(other)) {
-            ("restored", "only the records that it was restored with")
-        } else {
-            ("created", "no backup of it")
-        };
         Some(format!(
-            "stream {name} ({incarnation:.8}) has failed in every run since it was {event} at {created_at}, so the store has {result}"
+            "stream {name} ({incarnation:.8}) has failed in every run since it was created at {created_at}, so the store has no backup of it"
         ))
     }
 }
@@ -112,12 +102,6 @@ impl History {
         let mut streams = self.uncopied(BackupSelector::default());
         streams
             .find(|found| origin::is_from(found.incarnation(), &backups.newest) && !found.has_successor(&all))
-    }
-
-    /// Whether these `backups` are of this `writer`, or are the only ones of a stream that it has restored.
-    pub(super) fn belongs_to(&self, backups: &Backups, writer: &str) -> bool {
-        let mut uncopied = self.uncopied.get(writer).into_iter().flat_map(BTreeMap::values);
-        backups.writer == writer || uncopied.any(|stream| stream.continues(backups))
     }
 
     /// Sorted by name.
@@ -284,54 +268,16 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_takes_the_origin_of_a_restored_stream_unless_that_has_forked_the_line() {
+    fn a_restored_stream_needs_its_origin_until_it_has_a_successor() {
         let first = run("1", 10, &[OLD_ORDERS], &[]);
-        let recovery = BackupSelector {
-            is_recovery: true,
-            ..BackupSelector::default()
-        };
-        for (restored_as_of, is_taken) in [(10, true), (5, false)] {
-            let mut failed = run("1", 20, &[], &[ORDERS]);
-            let tag = origin::tag(&first.streams[0], at(restored_as_of));
-            failed.uncopied[0].incarnation = format!("{}{tag:016x}", "c".repeat(16));
-            let history = history(None, &[first.clone(), run("1", 12, &[], &[]), failed]);
-            let choice = history.choose(recovery, &BTreeMap::new());
-            assert_eq!(choice.is_ok(), is_taken);
-            assert!(history.uncopied_dependent(history.all()[0]).is_some());
-            if let Ok(choice) = choice {
-                assert_eq!(choice.restores[0].incarnation(), "b".repeat(32));
-                assert!(choice.notes[0].ends_with("only the records that it was restored with"));
-            }
-        }
-    }
-
-    #[test]
-    fn an_origin_stands_in_for_the_stream_of_another_writer_only_while_that_needs_it() {
-        let first = run("1", 10, &[AUDIT, OLD_ORDERS], &[]);
         let mut failed = run("2", 20, &[], &[ORDERS]);
-        let tag = origin::tag(&first.streams[1], at(10));
+        let tag = origin::tag(&first.streams[0], at(5));
         failed.uncopied[0].incarnation = format!("{}{tag:016x}", "c".repeat(16));
-        let runs = [first, run("1", 12, &[AUDIT], &[]), failed];
-        let then = |last: Manifest| history(None, &[&runs[..], &[last]].concat());
-
-        let restored = history(None, &runs);
-        for stream in [None, Some("orders")] {
-            let selector = BackupSelector {
-                stream,
-                writer: Some("2"),
-                ..BackupSelector::default()
-            };
-            let choice = restored.choose(selector, &BTreeMap::new()).unwrap();
-            assert_eq!(choice.restores[0].incarnation(), "b".repeat(32));
+        let runs = [first, failed, run("3", 30, &[NEW_ORDERS], &[])];
+        for (count, is_needed) in [(2, true), (3, false)] {
+            let history = history(None, &runs[..count]);
+            assert_eq!(history.uncopied_dependent(history.all()[0]).is_some(), is_needed);
         }
-        let deleted_again = then(run("2", 30, &[], &[]));
-        assert!(deleted_again.find("orders", "b").unwrap().is_deleted());
-        let recovered = then(run("3", 30, &[NEW_ORDERS], &[]));
-        assert!(
-            recovered
-                .uncopied_dependent(recovered.find("orders", "b").unwrap())
-                .is_none()
-        );
     }
 
     #[test]
