@@ -3,14 +3,17 @@
 import re
 import shutil
 import signal
+import ssl
 import threading
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
 
 from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import felix, felix_program, tail
-from mock_bucket import Bucket, Request, Response, error
+from mock_bucket import Bucket, Request, Response, error, serving
 from stores import ended
 
 pytestmark = pytest.mark.long
@@ -160,6 +163,13 @@ def test_the_next_run_reports_the_gap_that_a_killed_run_has_stored(tmp_path: Pat
         store.run(brokers, "backup", "URL")
 
 
+def replace_volume(brokers: Brokers) -> None:
+    brokers.kill(1)
+    shutil.rmtree(brokers.folder / "1")
+    brokers.start(1)
+    brokers.wait_until_serving()
+
+
 @pytest.mark.parametrize("is_restored", [False, True])
 def test_a_broker_that_comes_back_empty_during_a_run_has_deleted_nothing(is_restored: bool, tmp_path: Path) -> None:
     bucket = Bucket()
@@ -181,10 +191,37 @@ def test_a_broker_that_comes_back_empty_during_a_run_has_deleted_nothing(is_rest
         bucket.interfere = hold
         run = store.start(brokers, "backup", "URL")
         assert is_copying.wait(DEADLINE_SECONDS)
-        brokers.kill(1)
-        shutil.rmtree(tmp_path / "1")
-        brokers.start(1)
-        brokers.wait_until_serving()
+        replace_volume(brokers)
         is_replaced.set()
         assert "another cluster has taken the place" in ended(run, 1)
+        assert "1 record," in store.run(brokers, "restore", "URL", "--exclusive")
+
+
+def test_a_broker_that_comes_back_empty_while_a_run_identifies_it_has_deleted_nothing(tmp_path: Path) -> None:
+    has_listed, is_waiting, is_replaced = threading.Event(), threading.Event(), threading.Event()
+    with running(felix_program("felix-broker"), tmp_path, 1) as brokers, Bucket().served() as store:
+        brokers.create_stream("orders", {"class": "durable"})
+        felix(brokers, "publish", "orders", "beer")
+        store.run(brokers, "backup", "URL")
+
+        def relay(request: Request) -> Response:
+            """Holds up the request for the broker's id that follows the first list of streams."""
+            if request.path.endswith("/streams"):
+                has_listed.set()
+            elif request.path.endswith("/broker") and has_listed.is_set():
+                is_waiting.set()
+                is_replaced.wait(DEADLINE_SECONDS)
+            with closing(HTTPSConnection(brokers.address(1, "admin"), context=ssl.create_default_context(cafile=brokers.ca))) as admin:
+                admin.request(request.method, request.path, request.body or None, {"authorization": request.headers["authorization"]})
+                response = admin.getresponse()
+                return Response(response.status, response.read(), {"content-type": "application/json"})
+
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(tmp_path / "broker.crt", tmp_path / "broker.key")
+        with serving(relay, brokers.host, tls) as url:
+            run = store.start(brokers, "backup", "URL", "--admin-api", url.removeprefix("https://"))
+            assert is_waiting.wait(DEADLINE_SECONDS)
+            replace_volume(brokers)
+            is_replaced.set()
+            assert "another cluster has taken the place" in ended(run, 1)
         assert "1 record," in store.run(brokers, "restore", "URL", "--exclusive")

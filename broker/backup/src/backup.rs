@@ -156,7 +156,7 @@ async fn attempt(
         markers: source.markers().await?,
     };
     let outcome = streams.back_up().await?;
-    check_deletions(source, &identity, &outcome).await?;
+    check_deletions(source, &identity, last, &outcome).await?;
     let mut writer = writer::next(&identity, last, previous.others.clone(), outcome.time, due);
     // The last manifest has no writer's id if release 0.4.0 wrote it, so the id comes from an earlier one.
     writer.id = previous.writer.clone().unwrap_or(writer.id);
@@ -208,12 +208,22 @@ async fn attempt(
 
 /// A manifest that lacks a stream records its deletion. So if one has vanished during the run, the cluster must still be the one
 /// with this `identity`, and not a new one on empty volumes.
-async fn check_deletions(source: &impl Source, identity: &Identity, outcome: &Outcome) -> Result<(), Error> {
+async fn check_deletions(
+    source: &impl Source,
+    identity: &Identity,
+    last: Option<&Manifest>,
+    outcome: &Outcome,
+) -> Result<(), Error> {
     let mut vanished = identity.incarnations.clone();
     for entry in &outcome.entries {
         vanished.remove(&entry.incarnation);
     }
-    if !vanished.is_empty() && !source.identity().await?.is_same_cluster(identity) {
+    if vanished.is_empty() {
+        return Ok(());
+    }
+    let now = source.identity().await?;
+    // An identity takes several requests. The first one may have the streams of the old cluster and the brokers of the new one.
+    if !now.is_same_cluster(identity) || last.is_some_and(|last| !now.has_written(last)) {
         return Err(Error::Permanent(
             "another cluster has taken the place of the brokers during the run, and lacks their streams; check their volumes, or restore the streams"
                 .to_owned(),
