@@ -157,7 +157,7 @@ impl QueueWorld {
         for name in NAMES {
             let index = world.clusters.find(self.cluster, name).unwrap();
             let incarnation = world.clusters.streams.borrow()[index].incarnation.clone();
-            let backups = history.find(name, &incarnation).unwrap();
+            let backups = history.find(name, &incarnation)[0];
             uploads.push(world.upload(&history, backups, until).await.unwrap());
         }
         let warnings = Vec::from_iter(uploads.iter().flat_map(|upload| &upload.notes));

@@ -464,7 +464,7 @@ impl World {
 
     pub(super) fn finish_restore(&mut self, cluster: usize, mut upload: Upload, history: &History) {
         let origin = self.clusters.streams.borrow()[upload.origin].clone();
-        let backups = history.find(origin.name, &origin.incarnation).unwrap();
+        let backups = history.find(origin.name, &origin.incarnation)[0];
         let records = upload.records();
         let now = self.clusters.now();
         // The user gives up what the cluster has had under this name, if the restore lacks it.

@@ -267,7 +267,7 @@ impl History {
         origin::continues(later.incarnation(), &earlier.newest) || is_chosen
     }
 
-    fn has_had_records(&self, stream: &Backups) -> bool {
+    pub(super) fn has_had_records(&self, stream: &Backups) -> bool {
         let has_had = |shard: &Shard| shard.bytes > 0 || shard.last_batch.is_some();
         self.joined(stream).shards.iter().any(has_had)
     }

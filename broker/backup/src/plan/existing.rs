@@ -76,7 +76,7 @@ impl History {
         {
             return Some(EarlierRestore::Ahead(origin));
         }
-        if self.find(&stream.name, &stream.incarnation).is_some() {
+        if !self.find(&stream.name, &stream.incarnation).is_empty() {
             return None;
         }
         match (origin, RestoreEvidence::of(stream)) {

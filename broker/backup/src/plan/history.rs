@@ -202,13 +202,11 @@ impl History {
         all
     }
 
-    /// The backups of the one stream of this name whose incarnation begins like this.
-    pub fn find(&self, name: &str, beginning: &str) -> Option<&Backups> {
+    /// The backups of the streams of this name whose incarnation begins like this.
+    pub fn find(&self, name: &str, beginning: &str) -> Vec<&Backups> {
         let is_meant =
             |backups: &&Backups| backups.name() == name && backups.incarnation().starts_with(beginning);
-        let mut meant = self.by_incarnation.values().filter(is_meant);
-        let found = meant.next()?;
-        meant.next().is_none().then_some(found)
+        self.by_incarnation.values().filter(is_meant).collect()
     }
 
     /// The backups that the stream with this incarnation was restored from, if the store has them.

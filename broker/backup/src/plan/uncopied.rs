@@ -29,26 +29,16 @@ impl StreamWithoutBackup {
         &self.stream.incarnation
     }
 
-    /// Whether one of the `others` has its name, and was created after its last run.
-    fn has_successor(&self, others: &[&Backups]) -> bool {
-        let mut namesakes = others.iter().filter(|other| other.name() == self.stream.name);
-        namesakes.any(|other| other.newest.created_at > self.failed_at)
-    }
-
-    /// `None` if it has a successor among the `others`.
-    fn note(&self, others: &[&Backups]) -> Option<String> {
+    fn note(&self) -> String {
         let UncopiedStream {
             name,
             incarnation,
             created_at,
             ..
         } = &self.stream;
-        if self.has_successor(others) {
-            return None;
-        }
-        Some(format!(
+        format!(
             "stream {name} ({incarnation:.8}) has failed in every run since it was created at {created_at}, so the store has no backup of it"
-        ))
+        )
     }
 }
 
@@ -57,7 +47,10 @@ impl History {
     pub fn notes_on_uncopied(&self) -> Vec<String> {
         let all = self.all();
         let streams = self.uncopied(BackupSelector::default());
-        streams.filter_map(|stream| stream.note(&all)).collect()
+        streams
+            .filter(|stream| !self.has_successor(stream, &all))
+            .map(StreamWithoutBackup::note)
+            .collect()
     }
 
     /// The same for those that a restore should have, unless the cluster has them.
@@ -72,7 +65,10 @@ impl History {
             selector.stream.is_some() || present.get(&stream.name) != Some(&stream.incarnation)
         };
         let streams = self.uncopied(selector).filter(is_absent);
-        streams.filter_map(|stream| stream.note(&taken)).collect()
+        streams
+            .filter(|stream| !self.has_successor(stream, &taken))
+            .map(StreamWithoutBackup::note)
+            .collect()
     }
 
     /// A clause for an error, if the `selector` means streams that no run has copied. It names one, and counts the others.
@@ -85,23 +81,29 @@ impl History {
         })
     }
 
-    /// The one such stream of this name whose incarnation begins like this.
-    pub fn find_uncopied(&self, name: &str, beginning: &str) -> Option<&StreamWithoutBackup> {
-        let mut meant = self.uncopied(BackupSelector {
+    /// Those of this name whose incarnation begins like this.
+    pub fn find_uncopied(&self, name: &str, beginning: &str) -> Vec<&StreamWithoutBackup> {
+        Vec::from_iter(self.uncopied(BackupSelector {
             stream: Some(name),
             incarnation: Some(beginning),
             ..BackupSelector::default()
-        });
-        let found = meant.next()?;
-        meant.next().is_none().then_some(found)
+        }))
     }
 
     /// Such a stream that was restored from these `backups`, and has no successor. Only they have its records.
     pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&StreamWithoutBackup> {
         let all = self.all();
         let mut streams = self.uncopied(BackupSelector::default());
-        streams
-            .find(|found| origin::is_from(found.incarnation(), &backups.newest) && !found.has_successor(&all))
+        streams.find(|found| {
+            origin::is_from(found.incarnation(), &backups.newest) && !self.has_successor(found, &all)
+        })
+    }
+
+    /// Whether one of the `others` has the stream's name, and was created after its last run. An empty one does not count, because a
+    /// new cluster creates its streams by itself.
+    fn has_successor(&self, stream: &StreamWithoutBackup, others: &[&Backups]) -> bool {
+        let mut namesakes = others.iter().filter(|other| other.name() == stream.name());
+        namesakes.any(|other| other.newest.created_at > stream.failed_at && self.has_had_records(other))
     }
 
     /// Sorted by name.
@@ -116,7 +118,7 @@ impl History {
         streams.retain(|StreamWithoutBackup { stream, .. }| {
             selector.stream.is_none_or(|name| name == stream.name)
                 && stream.incarnation.starts_with(beginning)
-                && self.find(&stream.name, &stream.incarnation).is_none()
+                && self.find(&stream.name, &stream.incarnation).is_empty()
         });
         streams.sort_by_key(|found| &found.stream.name);
         streams.into_iter()
@@ -226,6 +228,9 @@ mod tests {
             let later = history(None, &[failed.clone(), run("2", 30, &[NEW_ORDERS], &[])]);
             assert!(!has_note(&later, selector));
             assert!(later.notes_on_uncopied().is_empty());
+            let mut empty = run("2", 30, &[NEW_ORDERS], &[]);
+            empty.streams[0].shards[0] = Shard::default();
+            assert!(has_note(&history(None, &[failed.clone(), empty]), selector));
             let beside = history(
                 None,
                 &[

@@ -1,0 +1,149 @@
+"""A restored stream fails in all its runs, so only the backups of its origin have its records."""
+
+import itertools
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from brokers import Brokers, running
+from clients import felix, felix_program, tail
+from mock_bucket import Bucket, Request, Response, error
+from stores import Store
+
+pytestmark = pytest.mark.long
+
+
+@dataclass
+class Site:
+    """A bucket, and the clusters that use it."""
+
+    folder: Path
+    bucket: Bucket
+    store: Store
+    numbers: Iterator[int] = field(default_factory=itertools.count)
+
+    def new_cluster(self) -> AbstractContextManager[Brokers]:
+        return running(felix_program("felix-broker"), self.folder / str(next(self.numbers)), 1)
+
+    def back_up_without_orders(self, brokers: Brokers, *arguments: str) -> str:
+        def refuse(request: Request) -> Response | None:
+            return error(403, "AccessDenied") if request.method == "PUT" and "/streams/orders/" in request.path else None
+
+        self.bucket.interfere = refuse
+        said = self.store.run(brokers, "backup", "URL", "--timeout=2s", *arguments, code=1)
+        self.bucket.interfere = lambda _: None
+        return said
+
+    def last_manifest(self) -> str:
+        return max(name for name in self.bucket.objects if "/manifests/" in name)
+
+    def last_writer(self) -> str:
+        return self.last_manifest().split("-")[1]
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    bucket = Bucket()
+    with bucket.served() as store:
+        yield Site(tmp_path, bucket, store)
+
+
+def incarnation_of(brokers: Brokers, name: str) -> str:
+    return str(brokers.call("GET", f"streams/{name}")["stream"]["incarnation"])
+
+
+def create(brokers: Brokers, name: str, *records: str) -> str:
+    """Returns the stream's incarnation."""
+    brokers.create_stream(name, {"class": "durable"})
+    if records:
+        felix(brokers, "publish", name, *records)
+    return incarnation_of(brokers, name)
+
+
+def delete_orders(brokers: Brokers) -> None:
+    felix(brokers, "streams", "delete", "orders", "--yes")
+
+
+def orders(brokers: Brokers) -> list[str]:
+    return [record["value"] for record in tail(brokers, "orders") if "offset" in record]
+
+
+def test_recoveries_in_a_row_keep_the_records_and_positions(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        needed = [create(brokers, "orders", "beer", "wine")]
+        felix(brokers, "tail", "orders", "--group=bar", "--count=1")
+        site.store.run(brokers, "backup", "URL")
+    for _ in range(2):
+        with site.new_cluster() as brokers:
+            site.store.run(brokers, "restore", "URL", "--exclusive")
+            needed.append(incarnation_of(brokers, "orders"))
+            for _ in range(2):
+                assert "does not continue" not in site.back_up_without_orders(brokers, "--keep=1ms")
+    with site.new_cluster() as brokers:
+        assert "has failed in later backups" in site.store.run(brokers, "restore", "URL", "--exclusive")
+        assert felix(brokers, "tail", "orders", "--group=bar", "--count=1").split() == ["wine"]
+        site.store.run(brokers, "backup", "URL")
+        assert "only this backup has" in site.store.run(brokers, "backup", "forget", "URL", "orders", needed[0], code=1)
+        for incarnation in reversed(needed):
+            site.store.run(brokers, "backup", "forget", "URL", "orders", incarnation)
+    with site.new_cluster() as brokers:
+        site.store.run(brokers, "restore", "URL", "--exclusive")
+        assert orders(brokers) == ["beer", "wine"]
+
+
+@pytest.mark.parametrize("stray", [[], ["stray"]])
+def test_a_recovery_passes_over_the_stream_that_was_in_the_way(stray: list[str], site: Site) -> None:
+    with site.new_cluster() as brokers:
+        origin = create(brokers, "orders", "beer")
+        site.store.run(brokers, "backup", "URL")
+    with site.new_cluster() as brokers:
+        create(brokers, "orders", *stray)
+        site.store.run(brokers, "backup", "URL")
+        delete_orders(brokers)
+        site.store.run(brokers, "restore", "URL", "orders", "--incarnation", origin)
+        site.back_up_without_orders(brokers)
+    for choice in ([], ["--writer", site.last_writer()]):
+        with site.new_cluster() as brokers:
+            site.store.run(brokers, "restore", "URL", "--exclusive", *choice)
+            assert orders(brokers) == ["beer"]
+
+
+def test_a_drill_does_not_bring_back_what_another_writer_has_deleted(site: Site) -> None:
+    with site.new_cluster() as brokers, site.new_cluster() as drill:
+        create(brokers, "orders", "beer")
+        create(brokers, "audit", "opened")
+        site.store.run(brokers, "backup", "URL")
+        delete_orders(brokers)
+        site.store.run(brokers, "backup", "URL")
+        writer = site.last_writer()
+        site.store.run(drill, "restore", "URL", "orders")
+        site.back_up_without_orders(drill)
+    with site.new_cluster() as brokers:
+        assert "stream orders was deleted" in site.store.run(brokers, "restore", "URL", "--exclusive", "--writer", writer)
+
+
+def test_forget_deletes_nothing_while_a_manifest_is_damaged(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        origin = create(brokers, "orders", "beer")
+        site.store.run(brokers, "backup", "URL")
+        delete_orders(brokers)
+        site.store.run(brokers, "restore", "URL")
+        site.back_up_without_orders(brokers)
+        site.bucket.objects[site.last_manifest()] += b"}"
+        before = dict(site.bucket.objects)
+        site.store.run(brokers, "backup", "forget", "URL", "orders", origin, code=1)
+        assert site.bucket.objects == before
+
+
+def test_forget_refuses_an_incarnation_that_fits_two_streams(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        digit = create(brokers, "orders", "beer")[0]
+        site.store.run(brokers, "backup", "URL")
+        delete_orders(brokers)
+        while not create(brokers, "orders", "wine").startswith(digit):
+            delete_orders(brokers)
+        site.back_up_without_orders(brokers)
+        assert "fits several streams" in site.store.run(brokers, "backup", "forget", "URL", "orders", digit, code=1)
