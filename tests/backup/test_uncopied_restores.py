@@ -1,6 +1,7 @@
 """A restored stream fails in all its runs, so only the backups of its origin have its records."""
 
 import itertools
+import json
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
@@ -11,7 +12,7 @@ import pytest
 from brokers import Brokers, running
 from clients import felix, felix_program, tail
 from mock_bucket import Bucket, Request, Response, error
-from stores import Store
+from stores import Store, ended, until_now
 
 pytestmark = pytest.mark.long
 
@@ -28,9 +29,11 @@ class Site:
     def new_cluster(self) -> AbstractContextManager[Brokers]:
         return running(felix_program("felix-broker"), self.folder / str(next(self.numbers)), 1)
 
-    def back_up_without_orders(self, brokers: Brokers, *arguments: str) -> str:
+    def back_up_without(self, brokers: Brokers, name: str, *arguments: str) -> str:
+        """Fails for the stream of this name."""
+
         def refuse(request: Request) -> Response | None:
-            return error(403, "AccessDenied") if request.method == "PUT" and "/streams/orders/" in request.path else None
+            return error(403, "AccessDenied") if request.method == "PUT" and f"/streams/{name}/" in request.path else None
 
         self.bucket.interfere = refuse
         said = self.store.run(brokers, "backup", "URL", "--timeout=2s", *arguments, code=1)
@@ -81,12 +84,14 @@ def test_recoveries_in_a_row_keep_the_records_and_positions(site: Site) -> None:
             site.store.run(brokers, "restore", "URL", "--exclusive")
             needed.append(incarnation_of(brokers, "orders"))
             for _ in range(2):
-                assert "does not continue" not in site.back_up_without_orders(brokers, "--keep=1ms")
+                assert "does not continue" not in site.back_up_without(brokers, "orders", "--keep=1ms")
     with site.new_cluster() as brokers:
-        assert "has failed in later backups" in site.store.run(brokers, "restore", "URL", "--exclusive")
+        for command in ("list", "verify"):
+            assert "only the records that it was restored with" in site.store.run(brokers, "backup", command, "URL")
+        assert "only the records that it was restored with" in site.store.run(brokers, "restore", "URL", "--exclusive")
         assert felix(brokers, "tail", "orders", "--group=bar", "--count=1").split() == ["wine"]
         site.store.run(brokers, "backup", "URL")
-        assert "only this backup has" in site.store.run(brokers, "backup", "forget", "URL", "orders", needed[0], code=1)
+        assert "back that stream up" in site.store.run(brokers, "backup", "forget", "URL", "orders", needed[0], code=1)
         for incarnation in reversed(needed):
             site.store.run(brokers, "backup", "forget", "URL", "orders", incarnation)
     with site.new_cluster() as brokers:
@@ -104,7 +109,7 @@ def test_a_recovery_passes_over_the_stream_that_was_in_the_way(stray: list[str],
         site.store.run(brokers, "backup", "URL")
         delete_orders(brokers)
         site.store.run(brokers, "restore", "URL", "orders", "--incarnation", origin)
-        site.back_up_without_orders(brokers)
+        site.back_up_without(brokers, "orders")
     for choice in ([], ["--writer", site.last_writer()]):
         with site.new_cluster() as brokers:
             site.store.run(brokers, "restore", "URL", "--exclusive", *choice)
@@ -120,9 +125,65 @@ def test_a_drill_does_not_bring_back_what_another_writer_has_deleted(site: Site)
         site.store.run(brokers, "backup", "URL")
         writer = site.last_writer()
         site.store.run(drill, "restore", "URL", "orders")
-        site.back_up_without_orders(drill)
+        site.back_up_without(drill, "orders")
     with site.new_cluster() as brokers:
         assert "stream orders was deleted" in site.store.run(brokers, "restore", "URL", "--exclusive", "--writer", writer)
+
+
+def test_a_copy_beside_its_origin_is_not_restored_empty(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        create(brokers, "orders", "beer")
+        site.store.run(brokers, "backup", "URL")
+        site.store.run(brokers, "restore", "URL", "orders", "--as=copy")
+        site.back_up_without(brokers, "copy")
+        assert "stream copy has failed in every run" in site.store.run(brokers, "restore", "URL", "copy", "--as=third", code=1)
+
+
+def test_a_drill_without_a_copy_does_not_block_a_recovery(site: Site) -> None:
+    with site.new_cluster() as brokers, site.new_cluster() as drill:
+        create(brokers, "orders", "beer")
+        create(brokers, "audit", "opened")
+        site.store.run(brokers, "backup", "URL")
+        site.store.run(drill, "restore", "URL", "orders")
+        site.back_up_without(drill, "orders")
+        site.store.run(brokers, "backup", "URL")
+        delete_orders(brokers)
+        site.store.run(brokers, "backup", "URL")
+    with site.new_cluster() as brokers:
+        assert "stream orders was deleted" in site.store.run(brokers, "restore", "URL", "--exclusive")
+
+
+def test_a_time_before_the_first_copy_gives_no_empty_table(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        brokers.create_stream("orders", {"class": "durable", "compaction": {}})
+        felix(brokers, "publish", "orders", "-K", "=", "first=beer")
+        origin = incarnation_of(brokers, "orders")
+        site.store.run(brokers, "backup", "URL")
+        delete_orders(brokers)
+        site.store.run(brokers, "restore", "URL")
+        site.back_up_without(brokers, "orders")
+        until = until_now()
+        site.store.run(brokers, "backup", "URL")
+        site.store.run(brokers, "backup", "forget", "URL", "orders", origin)
+    with site.new_cluster() as brokers:
+        restore = site.store.start(brokers, "restore", "URL", "orders", until)
+        said = ended(restore, 0, 1)
+        assert restore.returncode == 1 or orders(brokers) == ["beer"], said
+
+
+def test_the_first_copy_holds_no_position_back_below_the_first_record(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        create(brokers, "audit", "opened")
+        create(brokers, "orders", "beer", "wine")
+        felix(brokers, "tail", "orders", "--group=bar", "--count=1")
+        felix(brokers, "streams", "delete-records", "orders", "--before=1", "--yes")
+        site.back_up_without(brokers, "orders")
+        felix(brokers, "publish", "audit", "closed")
+        site.back_up_without(brokers, "audit")
+    with site.new_cluster() as brokers:
+        site.store.run(brokers, "restore", "URL", "orders")
+        first = json.loads(felix(brokers, "tail", "orders", "--group=bar", "--count=1", "--json").splitlines()[0])
+        assert first.get("value") == "wine", first
 
 
 def test_forget_deletes_nothing_while_a_manifest_is_damaged(site: Site) -> None:
@@ -131,7 +192,7 @@ def test_forget_deletes_nothing_while_a_manifest_is_damaged(site: Site) -> None:
         site.store.run(brokers, "backup", "URL")
         delete_orders(brokers)
         site.store.run(brokers, "restore", "URL")
-        site.back_up_without_orders(brokers)
+        site.back_up_without(brokers, "orders")
         site.bucket.objects[site.last_manifest()] += b"}"
         before = dict(site.bucket.objects)
         site.store.run(brokers, "backup", "forget", "URL", "orders", origin, code=1)
@@ -145,5 +206,5 @@ def test_forget_refuses_an_incarnation_that_fits_two_streams(site: Site) -> None
         delete_orders(brokers)
         while not create(brokers, "orders", "wine").startswith(digit):
             delete_orders(brokers)
-        site.back_up_without_orders(brokers)
+        site.back_up_without(brokers, "orders")
         assert "fits several streams" in site.store.run(brokers, "backup", "forget", "URL", "orders", digit, code=1)

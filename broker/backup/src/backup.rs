@@ -10,7 +10,6 @@ pub(crate) mod shard;
 pub(crate) mod source;
 mod streams;
 mod transactions;
-mod uncopied;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -162,7 +161,6 @@ async fn attempt(
     writer.id = previous.writer.clone().unwrap_or(writer.id);
     let time = writer::manifest_time(outcome.time, last);
     let mut manifest = Manifest::new(identity.cluster_id, time, outcome.entries);
-    uncopied::list_apart(store, &mut manifest, last).await;
     done.writer.clone_from(&writer.id);
     for warning in warnings(&manifest, &writer, outcome.began, clock_offset) {
         done.warn(warning);

@@ -19,12 +19,11 @@ mod store;
 pub use backup::{BackedUp, BackupOptions, back_up, for_backups};
 pub use cluster::Cluster;
 pub use error::Error;
-pub use forget::{forget, forget_uncopied};
+pub use forget::forget;
 pub use plan::{
     choice::{BackupSelector, Choice, Refusal},
     existing::{Difference, EarlierRestore, RestoreEvidence},
     history::{Backups, History},
-    uncopied::StreamWithoutBackup,
 };
 pub use read::{Verified, history, verify};
 pub use restore::{RestoreOptions, Restored, difference, earlier_notes, is_restored, restore};

@@ -17,6 +17,6 @@ pub(crate) mod origins;
 pub(crate) mod point;
 pub(crate) mod pruning;
 pub(crate) mod transactions;
-pub(crate) mod uncopied;
+mod uncopied;
 pub(crate) mod work;
 pub(crate) mod writer;

@@ -230,20 +230,9 @@ async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Optio
     // A damaged manifest may have this stream, or one that needs its backups.
     conclude(damaged_manifests(&history))
         .map_err(|failure| failure.context("nothing is deleted until all manifests can be read"))?;
-    let incarnation = match (
-        &history.find(name, incarnation)[..],
-        &history.find_uncopied(name, incarnation)[..],
-    ) {
-        ([backups], []) => {
-            check_is_unneeded(&history, backups)?;
-            felix_backup::forget(store, backups).await?;
-            backups.incarnation()
-        }
-        ([], [uncopied]) => {
-            felix_backup::forget_uncopied(store, uncopied).await?;
-            uncopied.incarnation()
-        }
-        ([], []) => {
+    let backups = match history.find(name, incarnation)[..] {
+        [backups] => backups,
+        [] => {
             return Err(Failure::permanent(format!(
                 "there is no backup of a stream {name} with this incarnation; `backup list` shows what can be restored"
             )));
@@ -254,6 +243,19 @@ async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Optio
             )));
         }
     };
+    if let Some(dependent) = history.dependents(backups).last() {
+        let remedy = if dependent.is_copied() {
+            "restore that stream anew and back it up, and then forget its old backups first"
+        } else {
+            "back that stream up, or forget it first"
+        };
+        return Err(Failure::permanent(format!(
+            "only this backup has the records that {} was restored with; {remedy}",
+            describe(dependent)
+        )));
+    }
+    felix_backup::forget(store, backups).await?;
+    let incarnation = backups.incarnation();
     let text = format!("the backups of stream {name} ({incarnation:.8}) are deleted");
     let json = json!({ "name": name, "incarnation": incarnation, "deleted": true });
     output::result(&text, &json, options.json).await
@@ -295,23 +297,6 @@ fn several(candidates: &[&Backups]) -> String {
         "there are several lineages of backups; choose with --writer ID{latest}, or name a stream and give --incarnation ID: {}",
         listed.join("; ")
     )
-}
-
-fn check_is_unneeded(history: &History, backups: &Backups) -> Result<(), Failure> {
-    if let Some(dependent) = history.dependents(backups).last() {
-        return Err(Failure::permanent(format!(
-            "only this backup has the records that {} was restored with; restore that stream anew and back it up, and then forget its old backups first",
-            describe(dependent)
-        )));
-    }
-    if let Some(dependent) = history.uncopied_dependent(backups) {
-        return Err(Failure::permanent(format!(
-            "only this backup has the records that stream {} ({:.8}) was restored with; back that stream up, or forget it first",
-            dependent.name(),
-            dependent.incarnation()
-        )));
-    }
-    Ok(())
 }
 
 fn damaged_manifests(history: &History) -> Vec<Failure> {

@@ -136,7 +136,7 @@ impl<S: Source> Streams<'_, S> {
         for (stream, offsets) in listed.iter().zip(offsets) {
             let consumers = consumers.remove(&stream.incarnation);
             let mut consumers = consumers.unwrap_or_else(|| Ok(Consumers::default()));
-            let previous = find(&widened, &stream.incarnation);
+            let previous = find(&widened, &stream.incarnation).filter(|entry| entry.is_copied());
             if let Ok(consumers) = &mut consumers {
                 consumers.add_shards(shard_count(stream));
                 if let (Some(earlier), Some(copied)) = (taken.remove(&stream.incarnation), previous) {
@@ -311,7 +311,8 @@ impl Outcome {
             Some(failure) => drop(self.failures.insert(entry.name.clone(), failure)),
             None => self.complete += 1,
         }
-        let unchanged = find(previous, &entry.incarnation).filter(|_| entry.has_failed_wholly());
+        let have_all_failed = entry.shards.iter().all(|shard| shard.as_of.is_some());
+        let unchanged = find(previous, &entry.incarnation).filter(|_| have_all_failed);
         self.entries
             .push(unchanged.cloned().unwrap_or_else(|| backup.finish(is_complete)));
     }

@@ -35,19 +35,6 @@ pub(crate) struct Manifest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) writer: Option<Writer>,
     pub(crate) streams: Vec<Entry>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) uncopied: Vec<UncopiedStream>,
-}
-
-/// A stream without an [`Entry`], because all its shards have failed in all runs so far, and it continues no other backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct UncopiedStream {
-    pub(crate) name: String,
-    pub(crate) incarnation: String,
-    pub(crate) created_at: Timestamp,
-    /// The number of its shards. Their folders may have objects of unfinished copies.
-    pub(crate) shards: usize,
 }
 
 /// The cluster that has written a manifest, and what its next run has to know.
@@ -264,9 +251,9 @@ impl Entry {
         (0..self.shards.len()).find(|number| self.copied(*number).is_none())
     }
 
-    /// Whether all shards have failed in the run that has made the entry.
-    pub(crate) fn has_failed_wholly(&self) -> bool {
-        self.shards.iter().all(|shard| shard.as_of.is_some())
+    /// Whether any run has copied any shard.
+    pub(crate) fn is_copied(&self) -> bool {
+        (0..self.shards.len()).any(|number| self.copied(number).is_some())
     }
 
     /// Whether both have the same consumers, with the same positions and jobs.
@@ -361,7 +348,6 @@ impl Manifest {
             time,
             writer: None,
             streams,
-            uncopied: Vec::new(),
         }
     }
 

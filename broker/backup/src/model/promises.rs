@@ -184,8 +184,8 @@ impl World {
         }
     }
 
-    /// A stream that has failed in all its runs is named, unless the cluster has it, or the restore takes a stream of its name that was
-    /// created after those runs.
+    /// A stream that has failed in all its runs is named, unless the cluster has it or it can be restored from its origin. That is
+    /// optional if the restore takes a stream of its name that was created after those runs.
     fn check_uncopied(&mut self, choice: &Choice<'_>, into: Option<usize>) {
         if self.has_wrong_times {
             return;
@@ -199,12 +199,24 @@ impl World {
             let taken = choice.restores.iter().chain(&choice.present);
             let mut taken = taken.map(|backups| &streams[self.clusters.index_of(backups.incarnation())]);
             let has_successor = taken.any(|other| other.name == stream.name && other.created > last_run);
+            let mut chosen = choice
+                .restores
+                .iter()
+                .chain(&choice.present)
+                .chain(&choice.blocked);
+            if chosen.any(|backups| backups.incarnation() == stream.incarnation) {
+                assert!(
+                    !stream.backups.is_empty() || stream.inherited.is_some(),
+                    "a restore takes no stream without a backup"
+                );
+                continue;
+            }
             let is_meant =
                 |note: &String| note.contains(&stream.incarnation[..8]) && note.contains("has failed");
             let is_named = choice.notes.iter().any(is_meant);
-            assert_eq!(
-                is_named,
-                stream.backups.is_empty() && !has_successor && into != Some(stream.cluster),
+            let is_missing = stream.backups.is_empty() && into != Some(stream.cluster);
+            assert!(
+                is_named == is_missing || (is_missing && has_successor),
                 "a restore names the streams that have no backup: {stream:?}"
             );
             self.counts.uncopied_streams += usize::from(is_named);

@@ -366,7 +366,7 @@ impl World {
         for entry in self.store.manifest(name).await.unwrap().unwrap().streams {
             let index = self.clusters.index_of(&entry.incarnation);
             let stream = &mut self.clusters.streams.borrow_mut()[index];
-            if entry.time == done.time {
+            if entry.time == done.time && entry.is_copied() {
                 stream.backups.push((now, stream.retention_seconds));
             }
             stream.logs.iter_mut().for_each(|log| log.is_down = false);

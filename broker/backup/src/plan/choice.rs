@@ -198,9 +198,10 @@ impl History {
     }
 
     fn writer(&self, beginning: &str) -> Result<&str, Refusal<'_>> {
-        let writers = self.all().into_iter().map(|backups| backups.writer.as_str());
-        let with_uncopied = self.uncopied.iter().filter(|(_, streams)| !streams.is_empty());
-        let writers = writers.chain(with_uncopied.map(|(writer, _)| writer.as_str()));
+        let writers = self
+            .by_incarnation
+            .values()
+            .map(|backups| backups.writer.as_str());
         let meant = BTreeSet::from_iter(writers.filter(|writer| writer.starts_with(beginning)));
         match meant.first() {
             Some(writer) if meant.len() == 1 => Ok(writer),

@@ -76,7 +76,8 @@ impl History {
         {
             return Some(EarlierRestore::Ahead(origin));
         }
-        if !self.find(&stream.name, &stream.incarnation).is_empty() {
+        let own = self.by_incarnation.get(&stream.incarnation);
+        if own.is_some_and(|own| self.can_restore(own)) {
             return None;
         }
         match (origin, RestoreEvidence::of(stream)) {

@@ -13,7 +13,6 @@ use super::{
     entry::{carry_over, mark_unpacked},
     losses::LostSpan,
     offsets,
-    uncopied::StreamWithoutBackup,
 };
 use crate::{
     Error,
@@ -27,9 +26,7 @@ use crate::{
 #[derive(Debug)]
 pub struct History {
     pub(crate) until: Option<Timestamp>,
-    by_incarnation: BTreeMap<String, Backups>,
-    /// By writer and incarnation, the streams that it had at the time of the restore and could not copy. A later run may have.
-    pub(super) uncopied: BTreeMap<String, BTreeMap<String, StreamWithoutBackup>>,
+    pub(super) by_incarnation: BTreeMap<String, Backups>,
     /// What is wrong with the manifests that were left out.
     pub damaged: Vec<String>,
 }
@@ -52,6 +49,8 @@ pub struct Backups {
     /// only one backup, it is the earliest possible time.
     pub(super) steady_time: Timestamp,
     pub(super) newest: Entry,
+    /// The time of the last run that has had the stream.
+    pub(super) last_run: Timestamp,
     /// Whether all shards have failed in a run after the newest backup. That run has repeated its entry.
     pub(super) has_failed_since: bool,
     /// The first backup that has a copy of each shard.
@@ -79,7 +78,6 @@ impl History {
         Self {
             until,
             by_incarnation: BTreeMap::new(),
-            uncopied: BTreeMap::new(),
             damaged: Vec::new(),
         }
     }
@@ -96,24 +94,11 @@ impl History {
             let known = self.by_incarnation.get(&entry.incarnation);
             known.is_some_and(|known| known.is_ahead_of(entry))
         });
-        let uncopied = self.uncopied.entry(writer.clone()).or_default();
         let clock = manifest.clock();
         if !is_outdated && is_past(clock) {
-            uncopied.clear();
             for backups in self.by_incarnation.values_mut() {
                 backups.is_deleted |= backups.writer == writer;
             }
-        }
-        for stream in manifest
-            .uncopied
-            .into_iter()
-            .filter(|stream| is_past(stream.created_at))
-        {
-            let found = StreamWithoutBackup {
-                stream,
-                failed_at: clock,
-            };
-            uncopied.insert(found.stream.incarnation.clone(), found);
         }
         for mut entry in manifest.streams {
             if manifest.writer.is_none() {
@@ -125,7 +110,12 @@ impl History {
                     carry_over(&mut entry, previous);
                 }
             }
-            let order = self.by_incarnation.len();
+            let known = self.by_incarnation.get(&entry.incarnation);
+            let order = known.map_or(self.by_incarnation.len(), |known| known.order);
+            // The runs before the first copy have made no backup.
+            if entry.is_copied() && known.is_some_and(|known| !known.is_copied()) {
+                self.by_incarnation.remove(&entry.incarnation);
+            }
             let known = self.by_incarnation.entry(entry.incarnation.clone());
             let backups = known.or_insert_with(|| Backups {
                 writer: writer.clone(),
@@ -136,6 +126,7 @@ impl History {
                 oldest_time: entry.time,
                 steady_time: Timestamp::MIN,
                 newest: entry.clone(),
+                last_run: clock,
                 has_failed_since: false,
                 first_whole: None,
                 before: None,
@@ -148,6 +139,7 @@ impl History {
                 job_lists: BTreeSet::new(),
             });
             backups.is_deleted = entry.deleted && is_past(entry.time);
+            backups.last_run = clock;
             if !backups.is_ahead_of(&entry) {
                 let writer = manifest.writer.as_ref();
                 backups.has_failed_since = writer.is_some_and(|writer| writer.clock != entry.time);
@@ -195,9 +187,10 @@ impl History {
         backups.is_some_and(|backups| backups.job_lists.contains(name))
     }
 
-    /// Sorted by name, and then from the oldest on.
+    /// The streams that can be restored, sorted by name, and then from the oldest on.
     pub fn all(&self) -> Vec<&Backups> {
         let mut all = Vec::from_iter(self.by_incarnation.values());
+        all.retain(|backups| self.can_restore(backups));
         all.sort_by_key(|backups| (backups.name(), backups.order));
         all
     }
@@ -243,6 +236,11 @@ impl History {
 }
 
 impl Backups {
+    /// Whether any run has copied any of the stream's shards.
+    pub fn is_copied(&self) -> bool {
+        self.newest.is_copied()
+    }
+
     /// Whether a backup with more records is known already. A run in which the stream has failed repeats an older entry, and a wrong
     /// clock puts a manifest out of order.
     fn is_ahead_of(&self, entry: &Entry) -> bool {
@@ -300,7 +298,7 @@ impl Backups {
             {
                 self.before = Some(entry.clone());
                 self.after = None;
-            } else if !self.after.as_ref().is_some_and(has_all) {
+            } else if entry.is_copied() && !self.after.as_ref().is_some_and(has_all) {
                 self.after = Some(entry.clone());
             }
         }

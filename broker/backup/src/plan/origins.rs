@@ -176,6 +176,7 @@ impl History {
                 inherited.any(|section| section.incarnation == backups.incarnation())
             })
         });
+        dependents.extend(self.uncopied_dependents(backups));
         dependents
     }
 }
@@ -326,7 +327,11 @@ mod tests {
             history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
             let origin = history.origin_of(&entry.incarnation).unwrap();
             assert_eq!(history.dependents(origin).len(), usize::from(has_failed));
-            let notes = history.point(history.all()[1]).unwrap().notes.concat();
+            let notes = history
+                .point(history.find(&entry.name, &entry.incarnation)[0])
+                .unwrap()
+                .notes
+                .concat();
             assert_eq!(notes.contains("may lack its groups"), has_failed, "{notes}");
         }
     }

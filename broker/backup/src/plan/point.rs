@@ -84,7 +84,11 @@ impl History {
             }
         }
         let time = backups.newest.time;
-        if backups.has_failed_since && self.until.is_none_or(|until| time < until) {
+        if !backups.is_copied() {
+            let note =
+                "it has only the records that it was restored with, because it has failed in later backups";
+            point.notes.push(note.to_owned());
+        } else if backups.has_failed_since && self.until.is_none_or(|until| time < until) {
             point.notes.push(format!(
                 "it has only its records up to {time}, because it has failed in later backups"
             ));
@@ -98,7 +102,9 @@ impl History {
         point.losses = backups.lost_spans(&point.entry, point.cut);
         point.notes.extend(point.losses.iter().map(LostSpan::note));
         for (number, shard) in point.entry.shards.iter().enumerate() {
-            if let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut)) {
+            if backups.is_copied()
+                && let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut))
+            {
                 point.notes.push(format!(
                     "shard {number} has only its records up to {time}, because it has failed in later backups"
                 ));

@@ -1,59 +1,32 @@
-//! Decides what the commands say about streams that no run has copied. They have no backup among which a restore could choose.
+//! Decides which streams that no run has copied can be restored, and what the commands say about them.
 
-use std::{collections::BTreeMap, vec};
-
-use jiff::Timestamp;
+use std::collections::BTreeMap;
 
 use super::{
     choice::{BackupSelector, Choice},
     history::{Backups, History},
 };
-use crate::format::{manifest::UncopiedStream, origin};
-
-/// A stream that has failed in every run.
-#[derive(Debug)]
-pub struct StreamWithoutBackup {
-    pub(crate) stream: UncopiedStream,
-    /// The time of the last such run.
-    pub(super) failed_at: Timestamp,
-}
-
-impl StreamWithoutBackup {
-    /// The name of the stream.
-    pub fn name(&self) -> &str {
-        &self.stream.name
-    }
-
-    /// Tells it from other streams of its name.
-    pub fn incarnation(&self) -> &str {
-        &self.stream.incarnation
-    }
-
-    fn note(&self) -> String {
-        let UncopiedStream {
-            name,
-            incarnation,
-            created_at,
-            ..
-        } = &self.stream;
-        format!(
-            "stream {name} ({incarnation:.8}) has failed in every run since it was created at {created_at}, so the store has no backup of it"
-        )
-    }
-}
+use crate::format::origin;
 
 impl History {
+    /// A stream that no run has copied can be restored only as long as it continues the backups of its origin, under the same name.
+    /// Any other would come back empty.
+    pub(super) fn can_restore(&self, backups: &Backups) -> bool {
+        backups.is_copied()
+            || self
+                .continued_by(backups.incarnation())
+                .is_some_and(|origin| origin.name() == backups.name() && self.can_restore(origin))
+    }
+
     /// A note for each stream that no run has copied.
     pub fn notes_on_uncopied(&self) -> Vec<String> {
         let all = self.all();
-        let streams = self.uncopied(BackupSelector::default());
-        streams
-            .filter(|stream| !self.has_successor(stream, &all))
-            .map(StreamWithoutBackup::note)
-            .collect()
+        let mut streams = self.uncopied(BackupSelector::default());
+        streams.retain(|stream| !self.has_successor(stream, &all));
+        streams.into_iter().map(|stream| self.note_on(stream)).collect()
     }
 
-    /// The same for those that a restore should have, unless the cluster has them.
+    /// The same for those that a restore should have and does not take, unless the cluster has them.
     pub(super) fn notes_on_uncopied_beside(
         &self,
         choice: &Choice<'_>,
@@ -61,72 +34,89 @@ impl History {
         present: &BTreeMap<String, String>,
     ) -> Vec<String> {
         let taken = [&choice.restores[..], &choice.present].concat();
-        let is_absent = |StreamWithoutBackup { stream, .. }: &&StreamWithoutBackup| {
-            selector.stream.is_some() || present.get(&stream.name) != Some(&stream.incarnation)
-        };
-        let streams = self.uncopied(selector).filter(is_absent);
-        streams
-            .filter(|stream| !self.has_successor(stream, &taken))
-            .map(StreamWithoutBackup::note)
-            .collect()
+        let mut streams = self.uncopied(selector);
+        streams.retain(|stream| {
+            !taken
+                .iter()
+                .any(|other| other.incarnation() == stream.incarnation())
+        });
+        streams.retain(|stream| {
+            let is_present = present
+                .get(stream.name())
+                .is_some_and(|own| own == stream.incarnation());
+            (selector.stream.is_some() || !is_present) && !self.has_successor(stream, &taken)
+        });
+        streams.into_iter().map(|stream| self.note_on(stream)).collect()
     }
 
-    /// A clause for an error, if the `selector` means streams that no run has copied. It names one, and counts the others.
+    /// A clause for an error, if the `selector` means streams without a backup. It names one, and counts the others.
     pub fn uncopied_summary(&self, selector: BackupSelector<'_>) -> Option<String> {
-        let mut streams = self.uncopied(selector);
-        let name = &streams.next()?.stream.name;
-        Some(match streams.count() {
+        let streams = self.without_backup(selector);
+        let name = streams.first()?.name();
+        Some(match streams.len() - 1 {
             0 => format!("stream {name} has failed in every run"),
             more => format!("stream {name} and {more} more have failed in every run"),
         })
     }
 
-    /// Those of this name whose incarnation begins like this.
-    pub fn find_uncopied(&self, name: &str, beginning: &str) -> Vec<&StreamWithoutBackup> {
-        Vec::from_iter(self.uncopied(BackupSelector {
-            stream: Some(name),
-            incarnation: Some(beginning),
-            ..BackupSelector::default()
-        }))
+    /// The streams without a backup that were restored from these `backups`, and have no successor.
+    pub(super) fn uncopied_dependents(&self, backups: &Backups) -> Vec<&Backups> {
+        let all = self.all();
+        let mut streams = self.without_backup(BackupSelector::default());
+        streams.retain(|stream| {
+            origin::is_from(stream.incarnation(), &backups.newest) && !self.has_successor(stream, &all)
+        });
+        streams
     }
 
-    /// Such a stream that was restored from these `backups`, and has no successor. Only they have its records.
-    pub fn uncopied_dependent(&self, backups: &Backups) -> Option<&StreamWithoutBackup> {
-        let all = self.all();
-        let mut streams = self.uncopied(BackupSelector::default());
-        streams.find(|found| {
-            origin::is_from(found.incarnation(), &backups.newest) && !self.has_successor(found, &all)
-        })
+    fn note_on(&self, stream: &Backups) -> String {
+        let (event, result) = if self.can_restore(stream) {
+            ("restored", "only the records that it was restored with")
+        } else {
+            ("created", "no backup of it")
+        };
+        format!(
+            "stream {} ({:.8}) has failed in every run since it was {event} at {}, so the store has {result}",
+            stream.name(),
+            stream.incarnation(),
+            stream.newest.created_at
+        )
     }
 
     /// Whether one of the `others` has the stream's name, and was created after its last run. An empty one does not count, because a
     /// new cluster creates its streams by itself.
-    fn has_successor(&self, stream: &StreamWithoutBackup, others: &[&Backups]) -> bool {
+    fn has_successor(&self, stream: &Backups, others: &[&Backups]) -> bool {
         let mut namesakes = others.iter().filter(|other| other.name() == stream.name());
-        namesakes.any(|other| other.newest.created_at > stream.failed_at && self.has_had_records(other))
+        namesakes.any(|other| other.newest.created_at > stream.last_run && self.has_had_records(other))
     }
 
-    /// Sorted by name.
-    fn uncopied(&self, selector: BackupSelector<'_>) -> vec::IntoIter<&StreamWithoutBackup> {
-        let mut streams = Vec::new();
-        for (writer, own) in &self.uncopied {
-            if writer.starts_with(selector.writer.unwrap_or_default()) {
-                streams.extend(own.values());
-            }
-        }
-        let beginning = selector.incarnation.unwrap_or_default();
-        streams.retain(|StreamWithoutBackup { stream, .. }| {
-            selector.stream.is_none_or(|name| name == stream.name)
-                && stream.incarnation.starts_with(beginning)
-                && self.find(&stream.name, &stream.incarnation).is_empty()
-        });
-        streams.sort_by_key(|found| &found.stream.name);
-        streams.into_iter()
+    fn without_backup(&self, selector: BackupSelector<'_>) -> Vec<&Backups> {
+        let mut streams = self.uncopied(selector);
+        streams.retain(|stream| !self.can_restore(stream));
+        streams
+    }
+
+    /// Those that existed at the time of the restore, sorted by name.
+    fn uncopied(&self, selector: BackupSelector<'_>) -> Vec<&Backups> {
+        let mut streams = Vec::from_iter(self.by_incarnation.values().filter(|stream| {
+            !stream.is_copied()
+                && !stream.is_deleted
+                && self.until.is_none_or(|until| stream.newest.created_at <= until)
+                && selector.stream.is_none_or(|name| name == stream.name())
+                && stream.writer.starts_with(selector.writer.unwrap_or_default())
+                && stream
+                    .incarnation()
+                    .starts_with(selector.incarnation.unwrap_or_default())
+        }));
+        streams.sort_by_key(|stream| stream.name());
+        streams
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use jiff::Timestamp;
+
     use super::*;
     use crate::{
         Refusal,
@@ -159,13 +149,15 @@ mod tests {
             }],
             ..Entry::default()
         };
-        let mut manifest = Manifest::new("c".into(), at(second), copied.iter().map(entry).collect());
-        manifest.uncopied = Vec::from_iter(failed.iter().map(entry).map(|entry| UncopiedStream {
-            name: entry.name,
-            incarnation: entry.incarnation,
-            created_at: entry.created_at,
-            shards: 1,
-        }));
+        let uncopied = failed.iter().map(entry).map(|entry| Entry {
+            shards: vec![Shard {
+                as_of: Some(entry.created_at),
+                ..Shard::default()
+            }],
+            ..entry
+        });
+        let entries = copied.iter().map(entry).chain(uncopied);
+        let mut manifest = Manifest::new("c".into(), at(second), entries.collect());
         manifest.writer = Some(Writer {
             id: writer.to_owned(),
             clock: at(second),
@@ -272,17 +264,57 @@ mod tests {
         assert!(history.choose(all, &present).unwrap().notes.is_empty());
     }
 
-    #[test]
-    fn a_restored_stream_needs_its_origin_until_it_has_a_successor() {
-        let first = run("1", 10, &[OLD_ORDERS], &[]);
+    /// A run of writer 2 with a stream that was restored from the backup that `origin` had at this second.
+    fn run_after_restore(origin: &Manifest, second: i64) -> Manifest {
         let mut failed = run("2", 20, &[], &[ORDERS]);
-        let tag = origin::tag(&first.streams[0], at(5));
-        failed.uncopied[0].incarnation = format!("{}{tag:016x}", "c".repeat(16));
-        let runs = [first, failed, run("3", 30, &[NEW_ORDERS], &[])];
-        for (count, is_needed) in [(2, true), (3, false)] {
+        let tag = origin::tag(&origin.streams[0], at(second));
+        failed.streams[0].incarnation = format!("{}{tag:016x}", "c".repeat(16));
+        failed
+    }
+
+    #[test]
+    fn a_restored_stream_can_be_restored_only_while_it_continues_its_origin() {
+        let first = run("1", 10, &[OLD_ORDERS], &[]);
+        let runs = [
+            first.clone(),
+            run_after_restore(&first, 10),
+            run("1", 30, &[OLD_ORDERS], &[]),
+        ];
+        let selector = BackupSelector {
+            writer: Some("2"),
+            ..BackupSelector::default()
+        };
+        let continued = history(None, &runs[..2]);
+        let choice = continued.choose(selector, &BTreeMap::new()).unwrap();
+        assert!(choice.restores[0].incarnation().starts_with('c'));
+        assert!(continued.notes_on_uncopied()[0].ends_with("only the records that it was restored with"));
+
+        let forked = history(None, &runs);
+        assert!(forked.choose(selector, &BTreeMap::new()).is_err());
+        assert_eq!(forked.notes_on_uncopied(), [NOTE]);
+    }
+
+    #[test]
+    fn a_fork_needs_its_origin_until_it_has_a_successor() {
+        let first = run("1", 10, &[OLD_ORDERS], &[]);
+        let runs = [
+            first.clone(),
+            run_after_restore(&first, 5),
+            run("3", 30, &[NEW_ORDERS], &[]),
+        ];
+        for (count, dependents) in [(2, 1), (3, 0)] {
             let history = history(None, &runs[..count]);
-            assert_eq!(history.uncopied_dependent(history.all()[0]).is_some(), is_needed);
+            assert_eq!(history.dependents(history.all()[0]).len(), dependents);
         }
+    }
+
+    #[test]
+    fn the_runs_before_the_first_copy_are_no_backups() {
+        let runs = [run("1", 20, &[], &[ORDERS]), run("1", 30, &[ORDERS], &[])];
+        let history = history(Some(25), &runs);
+        let backups = history.all()[0];
+        assert_eq!((backups.count, backups.times()), (1, [at(30); 2]));
+        assert!(backups.before.is_none());
     }
 
     #[test]
