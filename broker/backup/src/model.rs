@@ -26,7 +26,7 @@ use world::{Counts, FIRST_SEED_WITH_DELETIONS, World};
 const DEFAULT_SEEDS: u64 = 40;
 const SEEDS_WITH_DELETIONS: usize = 20;
 /// The short form also runs these, each of which has once found a fault.
-const FORMER_FAILURES: [u64; 8] = [
+const FORMER_FAILURES: [u64; 10] = [
     66,
     189,
     768,
@@ -35,6 +35,8 @@ const FORMER_FAILURES: [u64; 8] = [
     329_100_863,
     790_400_150,
     790_400_216,
+    2_680_000_072,
+    2_680_000_145,
 ];
 
 fn seeds() -> Vec<u64> {

@@ -86,10 +86,14 @@ impl Consumers {
                 continue;
             };
             for (number, (shard, first)) in entry.shards.iter().zip(&self.firsts).enumerate() {
-                let Some(loss) = shard.loss else { continue };
+                // A copy that has failed does not tell whether the volume is lost.
+                let failed_end = shard.as_of.map(|_| shard.end);
+                let Some(lost_end) = shard.loss.map(|loss| loss.end).or(failed_end) else {
+                    continue;
+                };
                 if positions
                     .get(&number)
-                    .is_none_or(|position| *position < loss.end.min(*first))
+                    .is_none_or(|position| *position < lost_end.min(*first))
                 {
                     self.unfinished
                         .entry(name.clone())

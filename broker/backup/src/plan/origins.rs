@@ -131,10 +131,12 @@ impl History {
             .enumerate()
             .take(inherited)
         {
-            let has_had_them = match own.first_copied {
+            let has_copied_them = match own.first_copied {
                 Some(first) => first < former.end,
                 None => !entry.is_compacted() && own.bytes > 0 && own.first < former.end,
             };
+            // A shard that has lost its volume begins beyond the end of the former stream.
+            let has_had_them = has_copied_them || (former.first < own.first && own.first < former.end);
             // A shard that has lost its volume begins with an epoch, until retention removes its oldest records.
             let has_removed_later_ones = (own.first >= former.end && !offsets::begins_epoch(own.first))
                 || own.first_copied.is_some_and(|first| first < own.first);
