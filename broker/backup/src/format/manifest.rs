@@ -253,7 +253,7 @@ impl Entry {
 
     /// Whether any run has copied any shard.
     pub(crate) fn is_copied(&self) -> bool {
-        (0..self.shards.len()).any(|number| self.copied(number).is_some())
+        self.shards.iter().any(|shard| self.has_copied(shard))
     }
 
     /// Whether both have the same consumers, with the same positions and jobs.
@@ -277,7 +277,12 @@ impl Entry {
     /// A shard, unless it has failed in all runs so far.
     pub(crate) fn copied(&self, number: usize) -> Option<&Shard> {
         let shard = self.shards.get(number);
-        shard.filter(|shard| shard.as_of != Some(self.created_at))
+        shard.filter(|shard| self.has_copied(shard))
+    }
+
+    /// Whether any run has copied this shard of the entry.
+    pub(crate) fn has_copied(&self, shard: &Shard) -> bool {
+        shard.as_of != Some(self.created_at)
     }
 
     /// For how many seconds the stream keeps a record. `None` if it is compacted, or if its spec cannot be read.

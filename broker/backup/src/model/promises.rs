@@ -216,7 +216,11 @@ impl World {
             let is_named = choice.notes.iter().any(is_meant);
             let is_missing = stream.backups.is_empty() && into != Some(stream.cluster);
             assert!(
-                is_named == is_missing || (is_missing && has_successor),
+                !is_named || stream.given.is_empty(),
+                "a restore names no stream whose records were copied"
+            );
+            assert!(
+                is_named || !is_missing || has_successor,
                 "a restore names the streams that have no backup: {stream:?}"
             );
             self.counts.uncopied_streams += usize::from(is_named);

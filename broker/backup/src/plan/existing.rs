@@ -152,7 +152,8 @@ impl History {
             .any(Shard::has_lost_records);
         let has_lost = |(backed_up, shard): (&Shard, &felix_admin::Shard)| {
             let mut damaged = shard.damaged.iter();
-            let has_lost_volume = if is_own {
+            // A shard that no run has copied has the offsets of its origin, from before the jump of the restore.
+            let has_lost_volume = if is_own && entry.has_copied(backed_up) {
                 keeps_lost_records || offsets::has_lost_volume(&entry, backed_up.end, shard.next_offset)
             } else {
                 // Release 0.4.0 records a restore as a loss, so a loss proves a lost volume only beside a recorded restore.

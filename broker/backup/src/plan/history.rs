@@ -90,10 +90,11 @@ impl History {
         let until = self.until;
         let is_past = |time| until.is_none_or(|until| time <= until);
         // A run of 0.4.0 with a clock that was ahead sorts after later runs, and lacks the streams that only they have.
-        let is_outdated = manifest.streams.iter().any(|entry| {
-            let known = self.by_incarnation.get(&entry.incarnation);
-            known.is_some_and(|known| known.is_ahead_of(entry))
-        });
+        let is_outdated = manifest.writer.is_none()
+            && manifest.streams.iter().any(|entry| {
+                let known = self.by_incarnation.get(&entry.incarnation);
+                known.is_some_and(|known| known.is_ahead_of(entry))
+            });
         let clock = manifest.clock();
         if !is_outdated && is_past(clock) {
             for backups in self.by_incarnation.values_mut() {
@@ -140,9 +141,10 @@ impl History {
             });
             backups.is_deleted = entry.deleted && is_past(entry.time);
             backups.last_run = clock;
-            if !backups.is_ahead_of(&entry) {
-                let writer = manifest.writer.as_ref();
-                backups.has_failed_since = writer.is_some_and(|writer| writer.clock != entry.time);
+            let has_failed = manifest.writer.is_some() && clock != entry.time;
+            // After two overlapping runs, the entry that a failed run repeats may be behind.
+            if has_failed || !backups.is_ahead_of(&entry) {
+                backups.has_failed_since = has_failed;
             }
             backups.add(entry, until);
         }

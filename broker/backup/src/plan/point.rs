@@ -20,6 +20,9 @@ use crate::{
     },
 };
 
+/// The end of each note which says that the stream has newer records than its backup.
+pub(crate) const FAILED_LATER: &str = "because it has failed in later backups";
+
 /// What a stream is restored to.
 #[derive(Debug)]
 pub(crate) struct Point {
@@ -85,13 +88,13 @@ impl History {
         }
         let time = backups.newest.time;
         if !backups.is_copied() {
-            let note =
-                "it has only the records that it was restored with, because it has failed in later backups";
-            point.notes.push(note.to_owned());
-        } else if backups.has_failed_since && self.until.is_none_or(|until| time < until) {
             point.notes.push(format!(
-                "it has only its records up to {time}, because it has failed in later backups"
+                "it has only the records that it was restored with, {FAILED_LATER}"
             ));
+        } else if backups.has_failed_since && self.until.is_none_or(|until| time < until) {
+            point
+                .notes
+                .push(format!("it has only its records up to {time}, {FAILED_LATER}"));
         }
         point.notes.extend(note_on_unread_consumers(&point.entry));
         point.notes.extend(work::warnings(&point.entry));
@@ -106,7 +109,7 @@ impl History {
                 && let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut))
             {
                 point.notes.push(format!(
-                    "shard {number} has only its records up to {time}, because it has failed in later backups"
+                    "shard {number} has only its records up to {time}, {FAILED_LATER}"
                 ));
             }
             if shard.has_lost_records() {
@@ -164,7 +167,7 @@ impl Point {
             || (earlier_end > 0 && offsets::has_lost_volume(&self.entry, earlier_end, end.min(shard.end)))
     }
 
-    fn whole(entry: &Entry) -> Self {
+    pub(crate) fn whole(entry: &Entry) -> Self {
         Self {
             entry: entry.clone(),
             sections: Vec::new(),

@@ -51,7 +51,7 @@ impl History {
 
     /// A clause for an error, if the `selector` means streams without a backup. It names one, and counts the others.
     pub fn uncopied_summary(&self, selector: BackupSelector<'_>) -> Option<String> {
-        let streams = self.without_backup(selector);
+        let streams = self.uncopied(selector);
         let name = streams.first()?.name();
         Some(match streams.len() - 1 {
             0 => format!("stream {name} has failed in every run"),
@@ -59,10 +59,10 @@ impl History {
         })
     }
 
-    /// The streams without a backup that were restored from these `backups`, and have no successor.
+    /// The uncopied streams that were restored from these `backups`, and have no successor.
     pub(super) fn uncopied_dependents(&self, backups: &Backups) -> Vec<&Backups> {
         let all = self.all();
-        let mut streams = self.without_backup(BackupSelector::default());
+        let mut streams = self.uncopied(BackupSelector::default());
         streams.retain(|stream| {
             origin::is_from(stream.incarnation(), &backups.newest) && !self.has_successor(stream, &all)
         });
@@ -70,7 +70,7 @@ impl History {
     }
 
     fn note_on(&self, stream: &Backups) -> String {
-        let (event, result) = if self.can_restore(stream) {
+        let (event, result) = if !stream.is_copied() && self.can_restore(stream) {
             ("restored", "only the records that it was restored with")
         } else {
             ("created", "no backup of it")
@@ -90,16 +90,13 @@ impl History {
         namesakes.any(|other| other.newest.created_at > stream.last_run && self.has_had_records(other))
     }
 
-    fn without_backup(&self, selector: BackupSelector<'_>) -> Vec<&Backups> {
-        let mut streams = self.uncopied(selector);
-        streams.retain(|stream| !self.can_restore(stream));
-        streams
-    }
-
     /// Those that existed at the time of the restore, sorted by name.
     fn uncopied(&self, selector: BackupSelector<'_>) -> Vec<&Backups> {
         let mut streams = Vec::from_iter(self.by_incarnation.values().filter(|stream| {
-            !stream.is_copied()
+            // An empty shard has nothing to upload, so it succeeds while all that have records fail.
+            let has_only_empty_copies =
+                stream.newest.first_uncopied_shard().is_some() && !self.has_had_records(stream);
+            (!stream.is_copied() || has_only_empty_copies)
                 && !stream.is_deleted
                 && self.until.is_none_or(|until| stream.newest.created_at <= until)
                 && selector.stream.is_none_or(|name| name == stream.name())

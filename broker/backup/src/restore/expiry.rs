@@ -3,7 +3,11 @@
 use felix_admin::{GroupKind, StreamSpec};
 use jiff::Timestamp;
 
-use crate::{Error, format::manifest::Entry, plan::point::Point};
+use crate::{
+    Error,
+    format::manifest::Entry,
+    plan::point::{FAILED_LATER, Point},
+};
 
 const DAY_SECONDS: u64 = 86_400;
 
@@ -53,10 +57,11 @@ impl Expired {
         }
         point.sections.iter_mut().for_each(Vec::clear);
         point.losses.clear();
-        point.notes = vec![format!(
+        point.notes.retain(|note| note.ends_with(FAILED_LATER));
+        point.notes.push(format!(
             "it is empty, because its records are older than its retention; to get the expired records, restore it with --as NAME --incarnation {:.8} --retention-age {}d",
             point.entry.incarnation, self.needed_days
-        )];
+        ));
     }
 }
 
@@ -115,6 +120,16 @@ mod tests {
         assert!(has_expired(&entry(), None, 8));
         assert!(!has_expired(&entry(), Some(30), 8));
         assert!(!has_expired(&Entry::default(), None, 100));
+    }
+
+    #[test]
+    fn an_empty_restore_still_says_that_the_stream_has_newer_records() {
+        let failed = format!("it has only some records, {FAILED_LATER}");
+        let mut point = Point::whole(&entry());
+        point.notes = vec!["a shard has lost records".to_owned(), failed.clone()];
+        Expired { needed_days: 1 }.remove_records(&mut point);
+        assert_eq!(point.notes.len(), 2);
+        assert_eq!(point.notes[0], failed);
     }
 
     #[test]

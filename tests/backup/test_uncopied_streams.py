@@ -1,18 +1,21 @@
-"""A restored stream fails in all its runs, so only the backups of its origin have its records."""
+"""A stream fails in all its runs. If it was restored, only the backups of its origin have its records."""
 
 import itertools
 import json
+import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from confluent_kafka import TopicPartition
 
-from brokers import Brokers, running
+from brokers import DEADLINE_SECONDS, Brokers, running
 from clients import felix, felix_program, tail
 from mock_bucket import Bucket, Request, Response, error
 from stores import Store, ended, until_now
+from test_kafka_groups import consumer
 
 pytestmark = pytest.mark.long
 
@@ -184,6 +187,85 @@ def test_the_first_copy_holds_no_position_back_below_the_first_record(site: Site
         site.store.run(brokers, "restore", "URL", "orders")
         first = json.loads(felix(brokers, "tail", "orders", "--group=bar", "--count=1", "--json").splitlines()[0])
         assert first.get("value") == "wine", first
+
+
+def restore_orders_anew(site: Site, brokers: Brokers) -> None:
+    site.store.run(brokers, "backup", "URL")
+    delete_orders(brokers)
+    site.store.run(brokers, "restore", "URL")
+
+
+def test_a_repeated_restore_accepts_the_stream(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        create(brokers, "orders", "beer")
+        restore_orders_anew(site, brokers)
+        site.back_up_without(brokers, "orders")
+        site.store.run(brokers, "restore", "URL", "--exclusive")
+
+
+def test_a_new_group_of_kafka_is_restored_within_the_range(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        create(brokers, "orders", "beer", "wine", "tea")
+        felix(brokers, "streams", "delete-records", "orders", "--before=1", "--yes")
+        restore_orders_anew(site, brokers)
+        with consumer(brokers, "new") as member:
+            member.commit(offsets=[TopicPartition("orders", 0, 2)], asynchronous=False)
+        site.back_up_without(brokers, "orders")
+    with site.new_cluster() as brokers:
+        site.store.run(brokers, "restore", "URL", "--exclusive")
+        with consumer(brokers, "new") as member:
+            assert member.committed([TopicPartition("orders", 0)], DEADLINE_SECONDS)[0].offset == 1
+
+
+def test_copies_of_empty_shards_do_not_hide_the_failure(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        create(brokers, "orders", "old")
+        site.store.run(brokers, "backup", "URL")
+    with site.new_cluster() as brokers:
+        brokers.create_stream("orders", {"class": "durable", "shards": 2})
+        felix(brokers, "publish", "orders", "-K", "=", "first=beer")
+        site.back_up_without(brokers, "orders")
+    with site.new_cluster() as brokers:
+        for command in (["backup", "verify", "URL"], ["restore", "URL", "--exclusive"]):
+            assert "has failed in every run" in site.store.run(brokers, *command)
+
+
+def test_overlapping_runs_hide_neither_failures_nor_deletions(site: Site) -> None:
+    is_held, has_failed = threading.Event(), threading.Event()
+
+    def hold(request: Request) -> None:
+        if request.method == "PUT" and "/manifests/" in request.path:
+            is_held.set()
+            has_failed.wait(DEADLINE_SECONDS)
+
+    with site.new_cluster() as brokers:
+        create(brokers, "audit", "opened")
+        site.store.run(brokers, "backup", "URL")
+        create(brokers, "orders", "beer")
+        site.bucket.interfere = hold
+        first = site.store.start(brokers, "backup", "URL")
+        assert is_held.wait(DEADLINE_SECONDS)
+        felix(brokers, "publish", "orders", "wine")
+        site.back_up_without(brokers, "orders")
+        has_failed.set()
+        ended(first, 0)
+        felix(brokers, "streams", "delete", "audit", "--yes")
+        site.back_up_without(brokers, "orders")
+    with site.new_cluster() as brokers:
+        said = site.store.run(brokers, "restore", "URL", "--exclusive")
+        assert "has failed in later backups" in said
+        assert "stream audit was deleted" in said
+
+
+def test_forget_keeps_an_origin_that_has_only_consumers(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        origin = create(brokers, "orders", "beer")
+        felix(brokers, "tail", "orders", "--group=bar", "--count=1")
+        felix(brokers, "streams", "delete-records", "orders", "--before=1", "--yes")
+        restore_orders_anew(site, brokers)
+        felix(brokers, "publish", "orders", "wine")
+        site.back_up_without(brokers, "orders")
+        assert "back that stream up" in site.store.run(brokers, "backup", "forget", "URL", "orders", origin, code=1)
 
 
 def test_forget_deletes_nothing_while_a_manifest_is_damaged(site: Site) -> None:
