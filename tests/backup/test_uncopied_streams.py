@@ -217,6 +217,22 @@ def test_a_new_group_of_kafka_is_restored_within_the_range(site: Site) -> None:
             assert member.committed([TopicPartition("orders", 0)], DEADLINE_SECONDS)[0].offset == 1
 
 
+def test_a_commit_that_was_held_back_is_restored_within_the_range(site: Site) -> None:
+    with site.new_cluster() as brokers:
+        create(brokers, "orders", "beer", "wine", "tea")
+        with consumer(brokers, "bar") as member:
+            member.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
+            site.store.run(brokers, "backup", "URL")
+            member.commit(offsets=[TopicPartition("orders", 0, 2)], asynchronous=False)
+        felix(brokers, "streams", "delete-records", "orders", "--before=2", "--yes")
+        create(brokers, "audit", "opened")
+        site.back_up_without(brokers, "audit")
+    with site.new_cluster() as brokers:
+        assert "go on at the first record" in site.store.run(brokers, "restore", "URL", "--exclusive")
+        with consumer(brokers, "bar") as member:
+            assert member.committed([TopicPartition("orders", 0)], DEADLINE_SECONDS)[0].offset == 2
+
+
 def test_copies_of_empty_shards_do_not_hide_the_failure(site: Site) -> None:
     with site.new_cluster() as brokers:
         create(brokers, "orders", "old")

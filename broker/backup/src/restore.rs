@@ -27,6 +27,7 @@ use crate::{
     cluster::RETRY_PAUSE,
     format::manifest::Entry,
     plan::{
+        commits,
         history::{parse_spec, spec_of},
         origins::Section,
         point::Point,
@@ -230,6 +231,8 @@ async fn read_point(
     options: &RestoreOptions,
 ) -> Result<Point, Error> {
     let mut point = jobs::read_point(store, history, backups, options.skip_damaged).await?;
+    let on_copy = kafka::leave_out_of_copy(&mut point.entry, options);
+    point.notes.extend(commits::raise_into_range(&mut point.entry));
     // Retention goes by the clock of the brokers.
     let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
     let restored = parse_spec(&spec(&point.entry, options)?)?;
@@ -238,9 +241,7 @@ async fn read_point(
         Some(expired) => return Err(expired.refusal()),
         None => {}
     }
-    point
-        .notes
-        .extend(kafka::leave_out_of_copy(&mut point.entry, options));
+    point.notes.extend(on_copy);
     growth::keep_key_order(store, &mut point).await?;
     Ok(point)
 }

@@ -244,8 +244,8 @@ async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Optio
         }
     };
     if let Some(dependent) = history.dependents(backups).last() {
-        let remedy = if dependent.is_copied() {
-            "restore that stream anew and back it up, and then forget its old backups first"
+        let remedy = if dependent.has_all_shards() {
+            "stop that stream's publishers, back it up, restore it anew, back it up again, and then forget its old backups first"
         } else {
             "back that stream up, or forget it first"
         };

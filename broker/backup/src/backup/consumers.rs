@@ -86,8 +86,8 @@ impl Consumers {
                 continue;
             };
             for (number, (shard, first)) in entry.shards.iter().zip(&self.firsts).enumerate() {
-                // A copy that has failed does not tell whether the volume is lost.
-                let failed_end = shard.as_of.map(|_| shard.end);
+                // A copy that has failed records no loss. But after one, the shard begins beyond the end of its backup.
+                let failed_end = (shard.as_of.is_some() && *first >= shard.end).then_some(shard.end);
                 let Some(lost_end) = shard.loss.map(|loss| loss.end).or(failed_end) else {
                     continue;
                 };

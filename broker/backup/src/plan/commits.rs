@@ -33,6 +33,29 @@ pub(crate) fn of_entry(entry: &Entry) -> Vec<(&str, Vec<Option<u64>>)> {
     groups
 }
 
+/// Raises each commit to the first offset of its shard, and returns a note on those groups. A run may have held a commit back while
+/// records were removed. It would be out of range, and a consumer with default settings would then skip to the end.
+pub(crate) fn raise_into_range(entry: &mut Entry) -> Option<String> {
+    let mut ids = BTreeSet::new();
+    for (name, group) in &mut entry.groups {
+        let Some(id) = name.strip_prefix(KAFKA_GROUP_PREFIX) else {
+            continue;
+        };
+        for (number, (position, shard)) in group.positions.iter_mut().zip(&entry.shards).enumerate() {
+            if *position < shard.first && !group.uncommitted.contains(&number) {
+                *position = shard.first;
+                ids.insert(id);
+            }
+        }
+    }
+    (!ids.is_empty()).then(|| {
+        format!(
+            "these Kafka groups go on at the first record of a shard, and may have missed removed records before it: {}",
+            Vec::from_iter(ids).join(", ")
+        )
+    })
+}
+
 /// Takes Kafka's groups out of `entry`. Returns the ids of those that had a commit.
 pub(crate) fn remove(entry: &mut Entry) -> Vec<String> {
     let ids = Vec::from_iter(of_entry(entry).into_iter().map(|(id, _)| id.to_owned()));
@@ -72,6 +95,17 @@ mod tests {
             groups: serde_json::from_value(groups).unwrap(),
             ..Entry::default()
         }
+    }
+
+    #[test]
+    fn no_commit_stays_below_the_first_offset() {
+        let mut entry = entry();
+        entry.shards[0].first = 7;
+        assert_eq!(raise_into_range(&mut entry), None);
+        entry.shards[1].first = 3;
+        assert!(raise_into_range(&mut entry).unwrap().ends_with(": of-0.5.0"));
+        let commits = Vec::from_iter(of_entry(&entry).into_iter().map(|(_, commits)| commits));
+        assert_eq!(commits, [[Some(7), None], [Some(7), Some(3)]]);
     }
 
     #[test]

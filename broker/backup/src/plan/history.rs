@@ -89,13 +89,14 @@ impl History {
         };
         let until = self.until;
         let is_past = |time| until.is_none_or(|until| time <= until);
-        // A run of 0.4.0 with a clock that was ahead sorts after later runs, and lacks the streams that only they have.
-        let is_outdated = manifest.writer.is_none()
-            && manifest.streams.iter().any(|entry| {
-                let known = self.by_incarnation.get(&entry.incarnation);
-                known.is_some_and(|known| known.is_ahead_of(entry))
-            });
         let clock = manifest.clock();
+        // A run with a clock that was ahead sorts after later runs, and lacks the streams that only they have. An entry that a failed
+        // run has repeated says nothing about the time of that run.
+        let is_outdated = manifest.streams.iter().any(|entry| {
+            let is_repeated = manifest.writer.is_some() && entry.time != clock;
+            let known = self.by_incarnation.get(&entry.incarnation);
+            !is_repeated && known.is_some_and(|known| known.is_ahead_of(entry))
+        });
         if !is_outdated && is_past(clock) {
             for backups in self.by_incarnation.values_mut() {
                 backups.is_deleted |= backups.writer == writer;
@@ -239,8 +240,13 @@ impl History {
 
 impl Backups {
     /// Whether any run has copied any of the stream's shards.
-    pub fn is_copied(&self) -> bool {
+    pub(super) fn is_copied(&self) -> bool {
         self.newest.is_copied()
+    }
+
+    /// Whether each of the stream's shards has been copied by some run.
+    pub fn has_all_shards(&self) -> bool {
+        self.newest.first_uncopied_shard().is_none()
     }
 
     /// Whether a backup with more records is known already. A run in which the stream has failed repeats an older entry, and a wrong

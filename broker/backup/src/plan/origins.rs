@@ -200,9 +200,9 @@ fn section(entry: &Entry, number: usize) -> Section {
     }
 }
 
-/// Makes a shard of `entry` begin with that of its `origin`.
-fn prepend(entry: &mut Entry, number: usize, origin: &Entry) {
-    let former = &origin.shards[number];
+/// Makes a shard of `entry` begin with that of the `former` stream.
+fn prepend(entry: &mut Entry, number: usize, former: &Entry) {
+    let former = &former.shards[number];
     let is_copied = entry.copied(number).is_some();
     let shard = &mut entry.shards[number];
     shard.first = former.first;
@@ -218,22 +218,6 @@ fn prepend(entry: &mut Entry, number: usize, origin: &Entry) {
             bytes: former.bytes,
             time: entry.time,
         });
-    } else {
-        // The runs have held back new consumers to 0. One of Kafka's would be out of range there, and skip to the end.
-        let groups = entry
-            .groups
-            .iter_mut()
-            .filter(|(name, _)| !origin.groups.contains_key(*name));
-        let subscriptions = entry
-            .subscriptions
-            .iter_mut()
-            .filter(|(name, _)| !origin.subscriptions.contains_key(*name));
-        let new = groups
-            .map(|(_, group)| &mut group.positions)
-            .chain(subscriptions.map(|(_, positions)| positions));
-        for position in new.filter_map(|positions| positions.get_mut(number)) {
-            *position = former.first.max(*position);
-        }
     }
 }
 

@@ -315,6 +315,20 @@ mod tests {
     }
 
     #[test]
+    fn only_a_run_that_has_copied_fewer_records_is_outdated() {
+        let mut later = run("1", 20, &[AUDIT, ORDERS], &[]);
+        later.streams[0].shards[0].end = 2;
+        for (copied, failed, is_deleted) in [(&[AUDIT][..], &[][..], false), (&[], &[AUDIT], true)] {
+            let mut last = run("1", 30, copied, failed);
+            if is_deleted {
+                last.streams[0].time = at(10);
+            }
+            let history = history(None, &[later.clone(), last]);
+            assert_eq!(history.find("orders", "c")[0].is_deleted, is_deleted);
+        }
+    }
+
+    #[test]
     fn a_refusal_names_the_cause() {
         let history = history(None, &[run("1", 20, &[], &[ORDERS, AUDIT])]);
         for (stream, cause) in [
