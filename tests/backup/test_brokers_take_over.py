@@ -211,8 +211,10 @@ def test_a_broker_that_comes_back_empty_while_a_run_identifies_it_has_deleted_no
             elif request.path.endswith("/broker") and has_listed.is_set():
                 is_waiting.set()
                 is_replaced.wait(DEADLINE_SECONDS)
-            with closing(HTTPSConnection(brokers.address(1, "admin"), context=ssl.create_default_context(cafile=brokers.ca))) as admin:
-                admin.request(request.method, request.path, request.body or None, {"authorization": request.headers["authorization"]})
+            context = ssl.create_default_context(cafile=brokers.ca)
+            headers = {"authorization": request.headers["authorization"]}
+            with closing(HTTPSConnection(brokers.address(1, "admin"), context=context)) as admin:
+                admin.request(request.method, request.path, request.body or None, headers)
                 response = admin.getresponse()
                 return Response(response.status, response.read(), {"content-type": "application/json"})
 

@@ -318,11 +318,10 @@ mod tests {
     fn only_a_run_that_has_copied_fewer_records_is_outdated() {
         let mut later = run("1", 20, &[AUDIT, ORDERS], &[]);
         later.streams[0].shards[0].end = 2;
-        for (copied, failed, is_deleted) in [(&[AUDIT][..], &[][..], false), (&[], &[AUDIT], true)] {
-            let mut last = run("1", 30, copied, failed);
-            if is_deleted {
-                last.streams[0].time = at(10);
-            }
+        // An entry with an earlier time than its run is one that a failed run has repeated.
+        for (entry_time, is_deleted) in [(30, false), (10, true)] {
+            let mut last = run("1", 30, &[AUDIT], &[]);
+            last.streams[0].time = at(entry_time);
             let history = history(None, &[later.clone(), last]);
             assert_eq!(history.find("orders", "c")[0].is_deleted, is_deleted);
         }
