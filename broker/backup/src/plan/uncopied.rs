@@ -36,15 +36,13 @@ impl History {
         let taken = [&choice.restores[..], &choice.present].concat();
         let mut streams = self.uncopied(selector);
         streams.retain(|stream| {
-            !taken
+            let is_taken = taken
                 .iter()
-                .any(|other| other.incarnation() == stream.incarnation())
-        });
-        streams.retain(|stream| {
+                .any(|other| other.incarnation() == stream.incarnation());
             let is_present = present
                 .get(stream.name())
                 .is_some_and(|own| own == stream.incarnation());
-            (selector.stream.is_some() || !is_present) && !self.has_successor(stream, &taken)
+            !is_taken && (selector.stream.is_some() || !is_present) && !self.has_successor(stream, &taken)
         });
         streams.into_iter().map(|stream| self.note_on(stream)).collect()
     }
@@ -94,8 +92,7 @@ impl History {
     fn uncopied(&self, selector: BackupSelector<'_>) -> Vec<&Backups> {
         let mut streams = Vec::from_iter(self.by_incarnation.values().filter(|stream| {
             // An empty shard has nothing to upload, so it succeeds while all that have records fail.
-            let has_only_empty_copies =
-                stream.newest.first_uncopied_shard().is_some() && !self.has_had_records(stream);
+            let has_only_empty_copies = !stream.has_all_shards() && !self.has_had_records(stream);
             (!stream.is_copied() || has_only_empty_copies)
                 && !stream.is_deleted
                 && self.until.is_none_or(|until| stream.newest.created_at <= until)
