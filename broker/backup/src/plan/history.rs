@@ -90,12 +90,12 @@ impl History {
         let until = self.until;
         let is_past = |time| until.is_none_or(|until| time <= until);
         let clock = manifest.clock();
-        // A run with a clock that was ahead sorts after later runs, and lacks the streams that only they have. An entry that a failed
-        // run has repeated says nothing about the time of that run.
+        // A run repeats the last entry of a stream that has failed. That entry says nothing about the time of the run.
+        let has_failed = |entry: &Entry| manifest.writer.is_some() && entry.time != clock;
+        // A run with a clock that was ahead sorts after later runs, and lacks the streams that only they have.
         let is_outdated = manifest.streams.iter().any(|entry| {
-            let is_repeated = manifest.writer.is_some() && entry.time != clock;
             let known = self.by_incarnation.get(&entry.incarnation);
-            !is_repeated && known.is_some_and(|known| known.is_ahead_of(entry))
+            !has_failed(entry) && known.is_some_and(|known| known.is_ahead_of(entry))
         });
         if !is_outdated && is_past(clock) {
             for backups in self.by_incarnation.values_mut() {
@@ -142,10 +142,9 @@ impl History {
             });
             backups.is_deleted = entry.deleted && is_past(entry.time);
             backups.last_run = clock;
-            let has_failed = manifest.writer.is_some() && clock != entry.time;
             // After two overlapping runs, the entry that a failed run repeats may be behind.
-            if has_failed || !backups.is_ahead_of(&entry) {
-                backups.has_failed_since = has_failed;
+            if has_failed(&entry) || !backups.is_ahead_of(&entry) {
+                backups.has_failed_since = has_failed(&entry);
             }
             backups.add(entry, until);
         }
