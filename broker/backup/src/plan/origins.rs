@@ -162,26 +162,29 @@ impl History {
                 .is_empty()
     }
 
-    /// The streams whose backups need objects of these `backups`. A restore to an earlier time still needs the records that later
-    /// ones have displaced, so the first backup counts too.
+    /// The streams whose backups need objects of these `backups`, from the oldest on.
     pub fn dependents(&self, backups: &Backups) -> Vec<&Backups> {
-        let mut dependents = self.all();
-        dependents.retain(|other| {
-            if self.lacks_records_of(other, backups) {
-                return true;
-            }
-            let mut entries = other.first_whole.iter().chain([&other.newest]);
-            entries.any(|entry| {
-                // A backup between these two may have a higher limit.
-                let (sections, _) = self.join(other, &mut entry.without_retention_bytes(), &JobLists::new());
-                let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
-                inherited.any(|section| section.incarnation == backups.incarnation())
-            })
-        });
-        dependents.extend(self.uncopied_dependents(backups));
+        let uncopied = self.uncopied_dependents(backups);
+        let mut dependents = Vec::from_iter(self.by_incarnation.values().filter(|other| {
+            uncopied.iter().any(|stream| stream.order == other.order)
+                || (self.can_restore(other) && self.needs_objects_of(other, backups))
+        }));
         dependents.sort_by_key(|other| other.order);
-        dependents.dedup_by_key(|other| other.order);
         dependents
+    }
+
+    /// A restore to an earlier time still needs the records that later ones have displaced, so the first backup counts too.
+    fn needs_objects_of(&self, restored: &Backups, origin: &Backups) -> bool {
+        if self.lacks_records_of(restored, origin) {
+            return true;
+        }
+        let mut entries = restored.first_whole.iter().chain([&restored.newest]);
+        entries.any(|entry| {
+            // A backup between these two may have a higher limit.
+            let (sections, _) = self.join(restored, &mut entry.without_retention_bytes(), &JobLists::new());
+            let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
+            inherited.any(|section| section.incarnation == origin.incarnation())
+        })
     }
 }
 
