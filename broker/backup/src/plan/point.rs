@@ -20,9 +20,6 @@ use crate::{
     },
 };
 
-/// The end of each note which says that the stream has newer records than its backup.
-pub(crate) const FAILED_LATER: &str = "because it has failed in later backups";
-
 /// What a stream is restored to.
 #[derive(Debug)]
 pub(crate) struct Point {
@@ -39,6 +36,8 @@ pub(crate) struct Point {
     pub(crate) time: Timestamp,
     /// The lost volumes whose last records it lacks. The notes name them.
     pub(crate) losses: Vec<LostSpan>,
+    /// Those of the notes which say that the stream has newer records than its backup.
+    pub(crate) failure_notes: Vec<String>,
     /// Where it differs from what a user may expect.
     pub(crate) notes: Vec<String>,
 }
@@ -86,16 +85,8 @@ impl History {
                 ));
             }
         }
-        let time = backups.newest.time;
-        if !backups.is_copied() {
-            point.notes.push(format!(
-                "it has only the records that it was restored with, {FAILED_LATER}"
-            ));
-        } else if backups.has_failed_since && self.until.is_none_or(|until| time < until) {
-            point
-                .notes
-                .push(format!("it has only its records up to {time}, {FAILED_LATER}"));
-        }
+        point.failure_notes = notes_on_failures(backups, &point, self.until);
+        point.notes.extend_from_slice(&point.failure_notes);
         point.notes.extend(note_on_unread_consumers(&point.entry));
         point.notes.extend(work::warnings(&point.entry));
         let recorded = point.entry.transactions.as_ref();
@@ -105,13 +96,6 @@ impl History {
         point.losses = backups.lost_spans(&point.entry, point.cut);
         point.notes.extend(point.losses.iter().map(LostSpan::note));
         for (number, shard) in point.entry.shards.iter().enumerate() {
-            if backups.is_copied()
-                && let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut))
-            {
-                point.notes.push(format!(
-                    "shard {number} has only its records up to {time}, {FAILED_LATER}"
-                ));
-            }
             if shard.has_lost_records() {
                 let mut note = match shard.loss {
                     Some(loss) => format!(
@@ -176,9 +160,33 @@ impl Point {
             earlier_ends: Vec::from_iter(entry.shards.iter().map(|shard| shard.end)),
             time: entry.complete_time(),
             losses: Vec::new(),
+            failure_notes: Vec::new(),
             notes: Vec::new(),
         }
     }
+}
+
+/// Says which records the `point` lacks because the stream, or some of its shards, have failed in later runs.
+fn notes_on_failures(backups: &Backups, point: &Point, until: Option<Timestamp>) -> Vec<String> {
+    let reason = "because it has failed in later backups";
+    if !backups.is_copied() {
+        return vec![format!(
+            "it has only the records that it was restored with, {reason}"
+        )];
+    }
+    let mut notes = Vec::new();
+    let time = backups.newest.time;
+    if backups.has_failed_since && until.is_none_or(|until| time < until) {
+        notes.push(format!("it has only its records up to {time}, {reason}"));
+    }
+    for (number, shard) in point.entry.shards.iter().enumerate() {
+        if let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut)) {
+            notes.push(format!(
+                "shard {number} has only its records up to {time}, {reason}"
+            ));
+        }
+    }
+    notes
 }
 
 /// A run reads a stream's consumers only if all its shards are served.
@@ -276,6 +284,7 @@ fn between(
         cut: Some(until),
         earlier_ends,
         losses: Vec::new(),
+        failure_notes: Vec::new(),
         notes,
     })
 }

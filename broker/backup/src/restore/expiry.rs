@@ -3,11 +3,7 @@
 use felix_admin::{GroupKind, StreamSpec};
 use jiff::Timestamp;
 
-use crate::{
-    Error,
-    format::manifest::Entry,
-    plan::point::{FAILED_LATER, Point},
-};
+use crate::{Error, format::manifest::Entry, plan::point::Point};
 
 const DAY_SECONDS: u64 = 86_400;
 
@@ -57,7 +53,7 @@ impl Expired {
         }
         point.sections.iter_mut().for_each(Vec::clear);
         point.losses.clear();
-        point.notes.retain(|note| note.ends_with(FAILED_LATER));
+        point.notes.clone_from(&point.failure_notes);
         point.notes.push(format!(
             "it is empty, because its records are older than its retention; to get the expired records, restore it with --as NAME --incarnation {:.8} --retention-age {}d",
             point.entry.incarnation, self.needed_days
@@ -124,8 +120,9 @@ mod tests {
 
     #[test]
     fn an_empty_restore_still_says_that_the_stream_has_newer_records() {
-        let failed = format!("it has only some records, {FAILED_LATER}");
+        let failed = "it has only some records".to_owned();
         let mut point = Point::whole(&entry());
+        point.failure_notes = vec![failed.clone()];
         point.notes = vec!["a shard has lost records".to_owned(), failed.clone()];
         Expired { needed_days: 1 }.remove_records(&mut point);
         assert_eq!(point.notes.len(), 2);
