@@ -6,6 +6,7 @@ use felix_core::{MAX_POSTPONED, MAX_UNACKNOWLEDGED, NotRedriven};
 use felix_wire::{GroupKind, JoinGroup, Offset, Outcome, SlowPolicy};
 
 use super::leader::{Leader, jobs_in, join_frame, settlement};
+use super::world::SMALL_RING;
 
 #[test]
 fn the_former_ack_does_not_count_when_it_is_sent_again() {
@@ -144,4 +145,28 @@ fn held_removed_and_too_many_records_are_not_taken() {
     assert_eq!(leader.redrive(&[removed, held, new, u64::MAX]), Ok(expected));
     let busy = leader.redrive(&acknowledged[1..]).unwrap().busy;
     assert_eq!((acknowledged.len() - 1 - busy.len()) as u64, MAX_POSTPONED);
+}
+
+#[test]
+fn records_of_a_memory_stream_wait_for_a_busy_member_after_they_have_left_the_ring() {
+    for kind in [GroupKind::Shared, GroupKind::Ordered] {
+        let mut leader = Leader::new(Some(SlowPolicy::Block), SMALL_RING);
+        leader.create(0, kind).unwrap();
+        let mut task = leader.open(&join_frame(1, kind), 3);
+        let first = leader.store_records(3).start;
+        leader.run(&mut task);
+        let batch_bytes = leader.kept_bytes();
+        leader
+            .settle(&task, &[settlement(Outcome::Ack, first, 3)])
+            .unwrap();
+        assert_eq!(leader.redrive(&[first + 2, first]), Ok(NotRedriven::default()));
+        assert_eq!(leader.kept_bytes(), batch_bytes);
+
+        for _ in 0..20 {
+            leader.store_records(1);
+        }
+        assert_eq!(leader.redrive(&[first + 1]).unwrap().gone, [Offset(first + 1)]);
+        leader.credit(&task, 5).unwrap();
+        assert_eq!(jobs_in(&leader.run(&mut task)), [(first, 1), (first + 2, 1)]);
+    }
 }

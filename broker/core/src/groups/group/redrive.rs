@@ -46,17 +46,32 @@ impl Group {
             context.history.earliest().offset
         };
         let mut left = NotRedriven::default();
+        let mut taken = Vec::new();
         for &offset in redrive.offsets {
             if !(first..context.tail()).contains(&offset) {
                 left.gone.push(offset);
             } else if self.may_take_back(offset, redrive.postponed_pressure) {
                 self.take_back(offset);
+                taken.push(offset);
             } else {
                 left.busy.push(offset);
             }
         }
+        self.keep_from_ring(taken, context);
         self.dispatch(context);
         Ok(left)
+    }
+
+    /// The cursor of a memory stream's group has passed these records, so it does not keep them until a member has credit.
+    fn keep_from_ring(&mut self, mut offsets: Vec<Offset>, context: &mut Context<'_>) {
+        if !self.queue.records.is_attached() {
+            return;
+        }
+        // In this order, each batch is kept and counted once.
+        offsets.sort_unstable();
+        for offset in offsets {
+            self.queue.fetch(offset, context);
+        }
     }
 
     fn may_take_back(&self, offset: Offset, pressure: MemoryPressure) -> bool {
