@@ -344,6 +344,8 @@ impl Model {
             );
             record.state = State::Acknowledged;
             record.is_in_repeated_gap = may_repeat;
+            // The gap may be the one that a record had before its redrive.
+            record.is_in_unclear_gap |= may_repeat && record.is_redriven;
         }
     }
 
