@@ -98,7 +98,16 @@ impl Records {
 
     /// Drops the cursor and all that is kept.
     pub(crate) fn detach(&mut self, context: &mut Context<'_>) {
+        self.kept.clear();
+        self.bytes = 0;
+        self.detach_cursor(context);
+    }
+
+    /// Drops the cursor, and forgets the reads and the stall timeout.
+    pub(crate) fn detach_cursor(&mut self, context: &mut Context<'_>) {
         let left = Self {
+            kept: core::mem::take(&mut self.kept),
+            bytes: self.bytes,
             dropped: self.dropped(context),
             missed: self.missed,
             ..Self::default()

@@ -170,3 +170,34 @@ fn records_of_a_memory_stream_wait_for_a_busy_member_after_they_have_left_the_ri
         assert_eq!(jobs_in(&leader.run(&mut task)), [(first, 1), (first + 2, 1)]);
     }
 }
+
+#[test]
+fn records_of_a_memory_stream_wait_for_the_next_member() {
+    for kind in [GroupKind::Shared, GroupKind::Ordered] {
+        let mut leader = Leader::new(Some(SlowPolicy::DropOld), SMALL_RING);
+        leader.create(0, kind).unwrap();
+        let mut task = leader.open(&join_frame(1, kind), 2);
+        let offsets = [(); 2].map(|()| {
+            let offset = leader.store_records(1).start;
+            leader.run(&mut task);
+            let ack = [settlement(Outcome::Ack, offset, 1)];
+            leader.settle(&task, &ack).unwrap();
+            offset
+        });
+        assert_eq!(leader.redrive(&offsets[..1]), Ok(NotRedriven::default()));
+        leader.pass(Duration::from_secs(3600));
+        assert_eq!(leader.report(0).unwrap().members, []);
+        assert_eq!(leader.redrive(&offsets[1..]), Ok(NotRedriven::default()));
+
+        for _ in 0..20 {
+            leader.store_records(1);
+        }
+        let mut task = leader.open(&join_frame(2, kind), 0);
+        for (credit, offset) in (1..).zip(offsets) {
+            leader.credit(&task, credit).unwrap();
+            assert_eq!(jobs_in(&leader.run(&mut task)), [(offset, 1)]);
+            let ack = [settlement(Outcome::Ack, offset, 1)];
+            leader.settle(&task, &ack).unwrap();
+        }
+    }
+}

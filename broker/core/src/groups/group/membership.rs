@@ -158,7 +158,7 @@ impl Group {
         self.queue.members.remove(id);
         if self.queue.members.is_empty() {
             self.idle_since = self.queue.timer.now();
-            self.queue.records.detach(context);
+            self.queue.release_without_members(context);
         }
     }
 

@@ -62,9 +62,9 @@ impl Group {
         Ok(left)
     }
 
-    /// The cursor of a memory stream's group has passed these records, so it does not keep them until a member has credit.
+    /// A memory stream's ring may evict these records before a member has credit for them, and no cursor keeps them.
     fn keep_from_ring(&mut self, mut offsets: Vec<Offset>, context: &mut Context<'_>) {
-        if !self.queue.records.is_attached() {
+        if self.queue.header.has_log() {
             return;
         }
         // In this order, each batch is kept and counted once.

@@ -8,6 +8,7 @@ use felix_wire::{Offset, SlowPolicy};
 use super::Queue;
 use crate::groups::{
     GROUP_ENTRY_BYTES, MAX_UNACKNOWLEDGED, RANGE_BYTES,
+    context::Context,
     ledger::{ALL_OFFSETS, Run},
 };
 
@@ -36,6 +37,16 @@ impl Queue {
     /// Drops the batches that overlap `range` and have only acknowledged records, or scheduled ones that the log has.
     pub(crate) fn drop_acknowledged_batches(&mut self, range: Range<Offset>) {
         self.records.prune(range, |part| self.ledger.is_done(part));
+    }
+
+    /// Drops the cursor and the batches after the last member has gone. The redriven records of a memory stream stay, because their
+    /// dead letters are marked as done.
+    pub(crate) fn release_without_members(&mut self, context: &mut Context<'_>) {
+        let (runs, has_log) = (self.ledger.runs(), self.header.has_log());
+        self.records.prune(ALL_OFFSETS, |range| {
+            has_log || !runs.within(range).any(|(_, run)| run.is_redriven)
+        });
+        self.records.detach_cursor(context);
     }
 
     pub(crate) fn shrink_schedule(&mut self, limit: usize) {
