@@ -57,21 +57,9 @@ impl Group {
                 left.busy.push(offset);
             }
         }
-        self.keep_from_ring(taken, context);
+        self.queue.keep_from_ring(taken, context);
         self.dispatch(context);
         Ok(left)
-    }
-
-    /// A memory stream's ring may evict these records before a member has credit for them, and no cursor keeps them.
-    fn keep_from_ring(&mut self, mut offsets: Vec<Offset>, context: &mut Context<'_>) {
-        if self.queue.header.has_log() {
-            return;
-        }
-        // In this order, each batch is kept and counted once.
-        offsets.sort_unstable();
-        for offset in offsets {
-            self.queue.fetch(offset, context);
-        }
     }
 
     fn may_take_back(&self, offset: Offset, pressure: MemoryPressure) -> bool {

@@ -1,4 +1,4 @@
-//! Counts a group's memory, and frees what the ledger and the members no longer need.
+//! Counts a group's memory, and decides which batches it keeps and which it frees.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -32,6 +32,18 @@ impl Queue {
     /// The part of [`Self::bytes`] for the postponed and scheduled records.
     pub(crate) fn postponed_bytes(&self) -> u64 {
         self.runs().postponed_records() * RANGE_BYTES + self.ledger.schedule().bytes()
+    }
+
+    /// A memory stream's ring may evict these records before a member has credit for them, and no cursor keeps them.
+    pub(crate) fn keep_from_ring(&mut self, mut offsets: Vec<Offset>, context: &mut Context<'_>) {
+        if self.header.has_log() {
+            return;
+        }
+        // In this order, each batch is kept and counted once.
+        offsets.sort_unstable();
+        for offset in offsets {
+            self.fetch(offset, context);
+        }
     }
 
     /// Drops the batches that overlap `range` and have only acknowledged records, or scheduled ones that the log has.
