@@ -189,8 +189,7 @@ unclear ones."""
         paragraphs("NATS with TLS is also ahead in these sweeps:", bullets(of_nats)) if of_nats else "",
         libzmq(measured),
         """Others also win some of the further measurements: with [requests, many publishers and
-overload](measurements.md#further-workloads), [between pods](measurements.md#between-pods), in
-[transactions](measurements.md#transactions) and [share groups](measurements.md#share-groups), and at the
+overload](measurements.md#further-workloads), [between pods](measurements.md#between-pods), and at the
 [first `get` after a restart](measurements.md#conditional-writes).""",
     )
 
